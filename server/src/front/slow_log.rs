@@ -5,10 +5,11 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use coracle_api::console::{Data, SlowRequest};
+use coracle_backup::time::now;
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, RangeRequest, RangeResponse, TxnRequest,
@@ -17,6 +18,7 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
 use coracle_core::sync::Mutex;
+use coracle_ctl::findings::warnings::SLOW_REQUEST_WINDOW_MS;
 use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
@@ -24,32 +26,61 @@ use super::call::Call;
 use super::credentials::{credentials, token};
 use crate::activity::{FinishedRequest, MAX_DISPLAYED_KEY_BYTES, Recorder};
 
-/// The number of slow calls that are kept.
+/// The number of latest slow calls in a report, and the maximum number of earlier, slower ones.
 const MAX_SLOW_CALLS: usize = 10;
 
-/// The latest slow calls, the newest first.
+/// The slow calls that a report lists.
 pub(crate) struct SlowLog {
     /// The threshold from `--warning-unary-request-duration`.
     threshold: Duration,
-    latest: Mutex<VecDeque<SlowRequest>>,
+    calls: Mutex<SlowCalls>,
     /// The activity recorder, or `None` with `--activity-history=false`.
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
 impl SlowLog {
     pub(crate) fn new(threshold: Duration, recorder: Option<Arc<Recorder>>) -> SlowLog {
-        SlowLog { threshold, latest: Mutex::default(), recorder }
+        SlowLog { threshold, calls: Mutex::default(), recorder }
     }
 
+    /// The latest slow calls and the slowest of the last minute, the newest first.
     pub(crate) fn latest(&self) -> Vec<SlowRequest> {
-        self.latest.lock().clone().into()
+        self.calls.lock().list(now())
+    }
+}
+
+#[derive(Default)]
+struct SlowCalls {
+    /// The newest first.
+    latest: VecDeque<SlowRequest>,
+    /// A monotonic queue of the calls that have left `latest`: each is slower than all newer ones,
+    /// and so will be the slowest once the older ones expire. The newest first.
+    peaks: VecDeque<SlowRequest>,
+}
+
+impl SlowCalls {
+    fn add(&mut self, call: SlowRequest) {
+        while self.peaks.pop_back_if(|peak| !is_recent(peak, call.at_ms)).is_some() {}
+        self.latest.push_front(call);
+        if self.latest.len() > MAX_SLOW_CALLS
+            && let Some(oldest) = self.latest.pop_back()
+        {
+            while self.peaks.pop_front_if(|peak| peak.took_ms <= oldest.took_ms).is_some() {}
+            self.peaks.push_front(oldest);
+        }
     }
 
-    fn add(&self, request: SlowRequest) {
-        let mut latest = self.latest.lock();
-        latest.truncate(MAX_SLOW_CALLS - 1);
-        latest.push_front(request);
+    fn list(&self, now_ms: u64) -> Vec<SlowRequest> {
+        let longest = self.latest.iter().map(|call| call.took_ms).max().unwrap_or(0);
+        let peaks = self.peaks.iter().filter(|it| it.took_ms > longest && is_recent(it, now_ms));
+        let peaks = Vec::from_iter(peaks);
+        let slowest = peaks[peaks.len().saturating_sub(MAX_SLOW_CALLS)..].iter().copied();
+        self.latest.iter().chain(slowest).cloned().collect()
     }
+}
+
+fn is_recent(call: &SlowRequest, now_ms: u64) -> bool {
+    now_ms.saturating_sub(call.at_ms) < SLOW_REQUEST_WINDOW_MS
 }
 
 /// Measures the duration of one call.
@@ -164,10 +195,10 @@ impl CallTimer {
         // Lock and Campaign wait for other clients by design, so they are not added to the list of
         // slow calls.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            self.log.add(SlowRequest {
-                at_ms: now.as_millis() as u64,
-                took_ms: spent.as_millis() as u64,
+            self.log.calls.lock().add(SlowRequest {
+                at_ms: now(),
+                // Rounded up, so that the longest call is never below a percentile.
+                took_ms: spent.as_micros().div_ceil(1_000) as u64,
                 method: self.path.rsplit('.').next().unwrap_or_default().to_owned(),
                 has_failed: response.is_none(),
                 response_bytes: size as u64,
@@ -271,6 +302,21 @@ impl RequestStats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_slowest_call_of_the_last_minute_outlasts_any_number_of_later_ones() {
+        let mut calls = SlowCalls::default();
+        for (at_ms, took_ms) in [(0, 900), (1, 200), (5_000, 700)] {
+            calls.add(SlowRequest { at_ms, took_ms, ..SlowRequest::default() });
+        }
+        for at_ms in 6_000..7_000 {
+            calls.add(SlowRequest { at_ms, took_ms: 100, ..SlowRequest::default() });
+        }
+        let listed = |now_ms| Vec::from_iter(calls.list(now_ms).iter().map(|it| it.took_ms));
+        assert_eq!(listed(7_000), [&[100; MAX_SLOW_CALLS][..], &[700, 900]].concat());
+        assert_eq!(listed(60_000)[MAX_SLOW_CALLS..], [700]);
+        assert_eq!(listed(65_000), [100; MAX_SLOW_CALLS]);
+    }
 
     #[test]
     fn log_01_slow_request_logs_include_the_keys() {

@@ -34,6 +34,8 @@ const QUOTA_FILL_SECONDS: f64 = 900.0;
 /// fewer.
 const ELECTION_WARN_THRESHOLD: usize = 4;
 const ELECTION_WINDOW_MS: u64 = 300_000;
+/// The period that the events in a report cover.
+const EVENT_PERIOD_SECS: u64 = 3_600;
 /// The minimum number of deleted keys for a finding. Smaller deletions appear only in the activity
 /// history.
 const MIN_DELETED_KEYS: u64 = 10;
@@ -336,6 +338,7 @@ fn check_elections(observation: &Observation) -> Option<Warning> {
     Some(
         warning(FindingKind::Elections, title, advice)
             .downgrade_to_note_if(are_few)
+            .with_period(EVENT_PERIOD_SECS)
             .with_details(DetailsView::Charts),
     )
 }
@@ -355,6 +358,7 @@ fn check_crashes(observation: &Observation) -> Option<Warning> {
                   rebooted or ran out of memory.";
     (!all.is_empty()).then(|| {
         warning(FindingKind::Crash, title, advice)
+            .with_period(EVENT_PERIOD_SECS)
             .downgrade_to_note_if(true)
             .with_details(DetailsView::Charts)
     })
@@ -396,6 +400,7 @@ fn check_bulk_deletions(observation: &Observation) -> Vec<Warning> {
             DetailsView::Charts
         };
         let mut note = warning(FindingKind::Deletion, title, advice)
+            .with_period(EVENT_PERIOD_SECS)
             .downgrade_to_note_if(true)
             .with_details(view);
         // Allow only shell-safe prefixes, because the operator pastes the command into a shell.

@@ -164,6 +164,7 @@ fn check_growth(observation: &Observation) -> Option<Warning> {
     Some(
         warning(FindingKind::Growth, title, advice)
             .downgrade_to_note_if(may_end)
+            .with_period(growth.seconds)
             .with_details(DetailsView::Clients),
     )
 }

@@ -24,7 +24,7 @@ pub const DISK_STALL_MS: u64 = 1_000;
 /// Warn when this percentage of the quota is used.
 const NEARLY_FULL_PERCENT: u64 = 80;
 /// A slow request causes a warning for this long after it finished.
-const SLOW_REQUEST_WINDOW_MS: u64 = 60_000;
+pub const SLOW_REQUEST_WINDOW_MS: u64 = 60_000;
 /// A certificate causes a warning in the last fifth of its lifetime, but for at most 30 days. Tools
 /// usually renew short-lived certificates when a third of the lifetime is left.
 const EXPIRY_LIFETIME_DIVISOR: i64 = 5;
@@ -51,6 +51,9 @@ pub struct Warning {
     /// The console view that shows the details.
     #[serde(skip)]
     pub details: Option<DetailsView>,
+    /// The period that the finding covers, if it is longer than a minute.
+    #[serde(skip)]
+    pub period_secs: Option<u64>,
     /// How the console shows the advice.
     #[serde(skip)]
     pub layout: AdviceLayout,
@@ -89,6 +92,7 @@ pub(super) fn warning(kind: FindingKind, title: String, advice: impl Into<String
         advice: advice.into(),
         commands: vec![],
         details: None,
+        period_secs: None,
         layout: AdviceLayout::Full,
         irreversible: None,
     }
@@ -105,6 +109,10 @@ impl Warning {
 
     pub(super) fn with_details(self, details: DetailsView) -> Warning {
         Warning { details: Some(details), ..self }
+    }
+
+    pub(super) fn with_period(self, seconds: u64) -> Warning {
+        Warning { period_secs: Some(seconds), ..self }
     }
 
     /// Adds a suggested etcdctl command, with these members as its endpoints.
@@ -415,7 +423,7 @@ fn check_slow_requests(observation: &Observation) -> Option<Warning> {
     let recent: Vec<_> = recent.collect();
     let (member, slowest) = recent.iter().max_by_key(|(_, request)| request.took_ms)?;
     let longest = format_millis(slowest.took_ms as f64);
-    // The title says "at least", because a report lists only the latest slow requests.
+    // The title says "at least", because a report lists only the latest and the slowest requests.
     let requests = plural(recent.len() as u64, "slow request");
     let title = format!("At least {requests} in the last minute, up to {longest}");
     let spent = match &slowest.phases[..] {

@@ -180,9 +180,7 @@ fn highlight_flags(text: &str) -> Html {
 
 /// The link to the view that has a finding's details.
 fn details_link(finding: &Warning, class: &'static str) -> Html {
-    // Findings of severity `Note` cover the last hour, so link to that period.
-    let seconds = (finding.severity == Severity::Note).then_some(3_600);
-    let recent = |view| Location { seconds, ..Location::new(view, b"") };
+    let recent = |view| Location { seconds: finding.period_secs, ..Location::new(view, b"") };
     let tab = match finding.kind {
         "slow-link" | "uneven-link" => Tab::Network,
         "busy-processor" => Tab::Cpu,
