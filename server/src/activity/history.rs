@@ -1,10 +1,10 @@
 //! The samples and events of a member's last day.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coracle_api::console::{
-    GetTimeline, GrowthRate, Sample, Timeline, TimelineEvent, TimelineEventKind,
+    Deletion, GetTimeline, GrowthRate, Sample, Timeline, TimelineEvent, TimelineEventKind,
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,8 @@ pub(super) struct History {
     /// The sample that is still accumulating, for the current interval.
     open_sample: Option<Sample>,
     events: BTreeMap<TimelineEventKind, Vec<TimelineEvent>>,
+    /// The revisions of the deletions whose keys have all been written again.
+    restored_deletions: BTreeSet<i64>,
     /// Records not yet written, or `None` if the whole file must be rewritten.
     pub(super) unsaved: Option<Vec<Record>>,
 }
@@ -77,6 +79,28 @@ impl History {
 
     pub(super) fn events_of_kind(&self, kind: &TimelineEventKind) -> &[TimelineEvent] {
         self.events.get(kind).map_or(&[], Vec::as_slice)
+    }
+
+    fn deletions(&self) -> impl Iterator<Item = &Deletion> {
+        self.events_of_kind(&TimelineEventKind::Deletion).iter().flat_map(|it| &it.deletion)
+    }
+
+    fn is_restored(&self, deletion: &Deletion) -> bool {
+        self.restored_deletions.contains(&deletion.revision)
+    }
+
+    /// The deletions that are not known to be restored, largest first.
+    pub(super) fn outstanding_deletions(&self) -> Vec<Deletion> {
+        let mut all = Vec::from_iter(self.deletions().filter(|it| !self.is_restored(it)).cloned());
+        all.sort_by_key(|deletion| Reverse(deletion.keys));
+        all
+    }
+
+    pub(super) fn mark_restored(&mut self, revision: i64) {
+        // Rebuilding the set drops the revisions of evicted events.
+        let restored =
+            self.deletions().filter(|it| it.revision == revision || self.is_restored(it));
+        self.restored_deletions = restored.map(|it| it.revision).collect();
     }
 
     /// The time of the latest sample.
@@ -145,11 +169,11 @@ impl History {
         }
         let events = self.events.values().flatten();
         let events = events.filter(|it| (from_ms..=until_ms).contains(&it.at_ms));
-        Timeline {
-            step_ms,
-            samples: steps.into_values().collect(),
-            events: events.cloned().collect(),
+        let mut events = Vec::from_iter(events.cloned());
+        for deletion in events.iter_mut().flat_map(|event| &mut event.deletion) {
+            deletion.is_restored = self.is_restored(deletion);
         }
+        Timeline { step_ms, samples: steps.into_values().collect(), events }
     }
 
     /// The database's growth rate in the last hour, since its minimum size. Uses the slower half of
@@ -168,12 +192,13 @@ impl History {
         (bytes_per_second > 0).then_some(GrowthRate { seconds, bytes_per_second })
     }
 
-    /// The last hour's elections, largest deletions and latest crash, for a report.
+    /// The last hour's elections, largest outstanding deletions and latest crash, for a report.
     pub(super) fn notable_events(&self, now_ms: u64) -> Vec<TimelineEvent> {
         let recent = |kind| {
             self.events_of_kind(&kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS)
         };
         let mut deletions: Vec<_> = recent(TimelineEventKind::Deletion).collect();
+        deletions.retain(|event| !event.deletion.as_ref().is_some_and(|it| self.is_restored(it)));
         deletions.sort_by_key(|event| Reverse(deleted_keys(event)));
         deletions.truncate(MAX_REPORTED_DELETIONS);
         let crash = recent(TimelineEventKind::Start).find(|event| event.follows_crash);

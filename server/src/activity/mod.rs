@@ -6,6 +6,7 @@
 //! the node's metrics, journal and peers ──────────┘ each second└─► history ─► file
 //! ```
 
+mod deletions;
 mod events;
 mod file;
 mod history;

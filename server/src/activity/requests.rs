@@ -210,8 +210,9 @@ impl Recorder {
                 None => response.downcast_ref::<DeleteRangeResponse>()?.header,
             });
         let revision = header.map_or(0, |header| header.revision);
+        let (who, prefix) = (who.clone(), prefix.into());
         self.history.lock().add_event(TimelineEvent {
-            deletion: Some(Deletion { who: who.clone(), prefix: prefix.into(), keys, revision }),
+            deletion: Some(Deletion { who, prefix, keys, revision, is_restored: false }),
             ..event_now(TimelineEventKind::Deletion, format!("A request deleted {keys} keys"))
         });
     }

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use super::deletions::DeletionTracker;
 use super::events::EventDetector;
 use super::file::HistoryFile;
 use super::last_minute::CounterReading;
@@ -130,6 +131,7 @@ impl Sampler<'_> {
         let (mut trips, mut in_flight, mut peers) =
             (FuturesUnordered::new(), BTreeSet::new(), BTreeMap::new());
         let mut saving: Option<JoinHandle<()>> = None;
+        let mut deletions = DeletionTracker::default();
         self.events.record_start();
         loop {
             tokio::select! {
@@ -144,6 +146,7 @@ impl Sampler<'_> {
             self.events.detect_election();
             if polls == 0 {
                 self.sample();
+                deletions.update(self.events.member, &recorder.history);
                 self.events.detect_connection_changes(&mut peers);
                 recorder.latest.lock().round_trips_ms.retain(|id, _| peers.get(id) == Some(&true));
                 recorder.latest.lock().traffic.retain(|id, _| peers.get(id) == Some(&true));

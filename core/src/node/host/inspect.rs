@@ -15,7 +15,8 @@ use crate::auth::{Caller, Identity, Permissions};
 use crate::error::{Code, Error};
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{
-    ChangeQuery, ChangeScan, ChangeSummary, LatestEvents, RangeSize, Revision, Usage, UsageScan,
+    ChangeQuery, ChangeScan, ChangeSummary, DeletionScan, DeletionStatus, LatestEvents, RangeSize,
+    Revision, Usage, UsageScan,
 };
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
@@ -97,6 +98,10 @@ impl Inspector {
             yield_now().await;
         }
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
+    }
+
+    pub fn step_deletion_scan(&self, scan: &mut DeletionScan) -> DeletionStatus {
+        scan.step(&self.state.store)
     }
 
     /// At most `limit` changes of `key` before the revision `before`, the newest first.

@@ -246,6 +246,10 @@ pub struct Deletion {
     pub keys: u64,
     /// The revision of the deletion; 0 if unknown.
     pub revision: i64,
+    /// Whether all of its keys have been written again. It is derived from the store, and not
+    /// persisted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 /// A caller's identity. Fields that do not apply to the caller are empty.
@@ -386,7 +390,7 @@ pub struct RecentActivity {
     pub writers: Vec<CallerLoad>,
     pub listers: Vec<CallerLoad>,
     pub slow_watches: Vec<WatchInfo>,
-    /// The latest elections and the largest deletions of the last hour.
+    /// The latest elections and the largest outstanding deletions of the last hour.
     pub events: Vec<TimelineEvent>,
     pub minute: LastMinuteStats,
     /// The sustained growth rate. `None` unless the database grew in both halves of the period.

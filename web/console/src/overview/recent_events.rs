@@ -9,7 +9,7 @@ use crate::access::UndoLink;
 use crate::activity::{DAY_SECS, events, responses};
 use crate::location::{HistoryTab, Location, View};
 use crate::strings::charts::{DELETIONS_HIDDEN, headline};
-use crate::strings::history::{SHOW_DELETED, UNDO};
+use crate::strings::history::{RESTORED, SHOW_DELETED, UNDO};
 use crate::strings::overview as text;
 use crate::{browser, widgets};
 
@@ -42,6 +42,9 @@ pub(super) fn list(
 fn item(event: &TimelineEvent) -> Html {
     let heading = headline(event);
     let link = event.deletion.as_ref().map(|deletion| {
+        if deletion.is_restored {
+            return html! { <small>{ RESTORED }</small> };
+        }
         let before = events::location_before_deletion(deletion);
         // Offer an undo only if the deleted keys have a common prefix; otherwise its preview would
         // compare the whole store.

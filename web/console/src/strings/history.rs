@@ -33,6 +33,7 @@ pub(crate) const UNDO_KEY: &str = "Bring back its previous state…";
 pub(crate) const KEYS_BEFORE: &str = "Show the previous keys";
 pub(crate) const UNDO_KEYS: &str = "Bring back the previous state…";
 pub(crate) const DELETED_KEYS: &str = "Deleted keys";
+pub(crate) const RESTORED: &str = "All were written again.";
 pub(crate) const SHOW_DELETED: &str = "Show them";
 
 pub(crate) fn time_label(zone: &str) -> String {
