@@ -1,4 +1,5 @@
-//! Caches fetched samples and events, so that an unresponsive member's history can still be shown.
+//! Caches fetched samples and events, so that a member's past stays in the charts while it is
+//! unresponsive, and after a crash has lost its latest samples.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,8 +28,8 @@ struct MemberHistory {
 }
 
 impl TimelineCache {
-    /// Caches the members' timelines, and fills in those of unresponsive members from the cache.
-    /// These members keep their `error`.
+    /// Caches the members' timelines, and completes them from the cache. Unresponsive members keep
+    /// their `error`.
     pub(crate) fn merge(
         &self,
         request: &GetTimeline,
@@ -45,9 +46,10 @@ impl TimelineCache {
         members.retain(|id, _| all.members.iter().any(|member| member.id == *id));
         for member in &mut all.members {
             let history = members.entry(member.id.clone()).or_default();
-            match &member.answer {
+            match &mut member.answer {
                 Some(timeline) => {
-                    history.insert(timeline, all.now_ms.saturating_sub(DAY_SECS * 1_000))
+                    history.insert(timeline, all.now_ms.saturating_sub(DAY_SECS * 1_000));
+                    timeline.samples = history.samples(from, until, step_ms);
                 }
                 None if member.error.is_some() => {
                     member.answer = history.timeline(from, until, step_ms)
@@ -62,18 +64,24 @@ impl TimelineCache {
 impl MemberHistory {
     fn insert(&mut self, timeline: &Timeline, oldest_ms: u64) {
         let samples = self.samples.entry(timeline.step_ms.max(1)).or_default();
-        samples.extend(timeline.samples.iter().map(|sample| (sample.at_ms, sample.clone())));
+        for sample in &timeline.samples {
+            if samples.get(&sample.at_ms).is_none_or(|known| known.millis <= sample.millis) {
+                samples.insert(sample.at_ms, sample.clone());
+            }
+        }
         for samples in self.samples.values_mut() {
             *samples = samples.split_off(&oldest_ms);
         }
-        self.events.retain(|it| it.at_ms >= oldest_ms && !timeline.events.contains(it));
+        let is_updated = |old: &TimelineEvent| {
+            timeline.events.iter().any(|new| new.at_ms == old.at_ms && new.text == old.text)
+        };
+        self.events.retain(|it| it.at_ms >= oldest_ms && !is_updated(it));
         self.events.extend(timeline.events.iter().cloned());
     }
 
     /// Builds a timeline from the cache. Returns `None` if no samples are cached for the period.
     fn timeline(&self, from_ms: u64, until_ms: u64, step_ms: u64) -> Option<Timeline> {
-        let starts = (from_ms / step_ms * step_ms..=until_ms).step_by(step_ms as usize);
-        let samples: Vec<_> = starts.filter_map(|at_ms| self.sample(at_ms, step_ms)).collect();
+        let samples = self.samples(from_ms, until_ms, step_ms);
         let events = self.events.iter().filter(|it| (from_ms..=until_ms).contains(&it.at_ms));
         (!samples.is_empty()).then(|| Timeline {
             step_ms,
@@ -82,18 +90,21 @@ impl MemberHistory {
         })
     }
 
-    /// Aggregates the sample for one step from the finest resolution that is cached for it.
+    fn samples(&self, from_ms: u64, until_ms: u64, step_ms: u64) -> Vec<Sample> {
+        let starts = (from_ms / step_ms * step_ms..=until_ms).step_by(step_ms as usize);
+        starts.filter_map(|at_ms| self.sample(at_ms, step_ms)).collect()
+    }
+
+    /// Aggregates one step from the cached resolution that covers most of it. A sample that is
+    /// longer than the step is of no use, because it does not say when its requests were made.
     fn sample(&self, at_ms: u64, step_ms: u64) -> Option<Sample> {
-        let end_ms = at_ms + step_ms;
-        self.samples.iter().find_map(|(length_ms, samples)| {
-            // A sample that is longer than a step is reused for every step that it overlaps.
-            let earlier = samples.range(..at_ms).next_back().filter(|_| *length_ms > step_ms);
-            let covering = earlier.filter(|(start, it)| *start + it.millis.min(*length_ms) > at_ms);
-            let mut parts = samples.range(at_ms..end_ms).chain(covering).map(|(_, sample)| sample);
+        let sums = self.samples.range(..=step_ms).filter_map(|(_, samples)| {
+            let mut parts = samples.range(at_ms..at_ms + step_ms).map(|(_, sample)| sample);
             let mut sum = Sample { at_ms, ..parts.next()?.clone() };
-            parts.for_each(|member_response| sum.add(member_response));
+            parts.for_each(|part| sum.add(part));
             Some(sum)
-        })
+        });
+        sums.max_by_key(|sum| sum.millis)
     }
 }
 
@@ -131,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn unresponsive_member_is_served_from_the_cache_at_any_resolution() {
+    fn unresponsive_member_is_served_from_the_cache_but_never_at_a_finer_resolution() {
         let cache = TimelineCache::default();
         assert_eq!(simulate_poll(&cache, 5_000, None).answer, None, "nothing was fetched yet");
         simulate_poll(&cache, 5_000, Some(&[0, 5_000]));
@@ -140,7 +151,14 @@ mod tests {
         assert!(unresponsive.error.is_some());
         assert_eq!(request_counts(unresponsive), [(0, 1), (5_000, 1), (10_000, 1)]);
         assert_eq!(request_counts(simulate_poll(&cache, 10_000, None)), [(0, 2), (10_000, 1)]);
-        let finer = request_counts(simulate_poll(&cache, 2_500, None));
-        assert_eq!((finer.len(), finer.last()), (6, Some(&(12_500, 1))));
+        assert_eq!(simulate_poll(&cache, 2_500, None).answer, None);
+    }
+
+    #[test]
+    fn samples_that_a_crash_has_lost_stay_in_the_timeline() {
+        let cache = TimelineCache::default();
+        simulate_poll(&cache, 5_000, Some(&[0, 5_000]));
+        let restarted = simulate_poll(&cache, 5_000, Some(&[0, 20_000]));
+        assert_eq!(request_counts(restarted), [(0, 1), (5_000, 1), (20_000, 1)]);
     }
 }

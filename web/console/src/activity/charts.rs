@@ -22,7 +22,7 @@ use crate::strings::charts as text;
 use crate::{browser, widgets};
 
 const PERIOD_OPTIONS_SECS: [u64; 5] = [180, 900, 3_600, 21_600, DAY_SECS];
-const DEFAULT_PERIOD_SECS: u64 = 900;
+pub(crate) const DEFAULT_PERIOD_SECS: u64 = 900;
 const POLL_INTERVAL_MS: u32 = 5_000;
 
 #[derive(Properties, PartialEq)]

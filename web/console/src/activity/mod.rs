@@ -32,7 +32,7 @@ use coracle_ctl::findings::display::responder_name as name;
 use yew::prelude::*;
 
 pub(crate) use self::cache::TimelineCache;
-pub(crate) use self::charts::Charts;
+pub(crate) use self::charts::{Charts, DEFAULT_PERIOD_SECS};
 pub(crate) use self::clients::ClientsView;
 pub(crate) use self::ranking::Column;
 use crate::location::Location;

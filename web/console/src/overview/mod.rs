@@ -31,7 +31,7 @@ use self::findings::Findings;
 pub(crate) use self::trends::BackupLagHistory;
 use self::trends::HistoryCharts;
 use self::usage::Prefixes;
-use crate::activity::{DAY_SECS, TimelineCache};
+use crate::activity::{DAY_SECS, DEFAULT_PERIOD_SECS, TimelineCache};
 use crate::api::Error;
 use crate::history::DeletedKeys;
 use crate::poll::use_poll;
@@ -124,6 +124,11 @@ fn use_activity_panels(
     let hour = use_poll(last(trends::CHART_PERIOD_SECS), 0, |_, _| Some(HOUR_POLL_MS));
     let day =
         use_poll(last(DAY_SECS), 0, |_, found| Some(found.map_or(HOUR_POLL_MS, |_| DAY_POLL_MS)));
+    // "Charts" has finer steps than the overview. Cache those too, for a member that fails now.
+    let fine = use_poll(last(DEFAULT_PERIOD_SECS), 0, |_, _| Some(HOUR_POLL_MS));
+    use_memo(TimelineRef(fine.value), |TimelineRef(fine)| {
+        fine.iter().for_each(|fine| _ = cache.merge(&last(DEFAULT_PERIOD_SECS), fine));
+    });
     let inputs = (TimelineRef(hour.value), TimelineRef(day.value), hour.error, quota, slowest);
     use_memo(inputs, |(TimelineRef(hour), TimelineRef(day), error, quota, slowest)| match hour {
         Some(hour) => {

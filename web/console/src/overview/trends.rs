@@ -24,8 +24,6 @@ const PERIOD_MIN_MS: u64 = 120_000;
 /// The step and the maximum period of the backup lag chart.
 const LAG_STEP_MS: u64 = 3_000;
 const LAG_WINDOW_MS: u64 = 900_000;
-/// Lag samples that are at most this far apart are connected by a line.
-const INTERPOLATE_MAX_MS: u64 = 30_000;
 
 /// The history of the backup lag since the page was opened. Members do not record it.
 #[derive(Clone, Default, PartialEq)]
@@ -43,22 +41,8 @@ impl BackupLagHistory {
         if self.opened_ms == 0 {
             self.opened_ms = step;
         }
-        self.add(step, backup.lag_ms as f64);
-    }
-
-    /// Adds a sample, and interpolates the steps since the previous one. A busy browser tab misses
-    /// steps, which would otherwise break the line into dots.
-    fn add(&mut self, step: u64, lag: f64) {
-        if let Some((&last, &before)) = self.values.last_key_value()
-            && (last..=last + INTERPOLATE_MAX_MS).contains(&step)
-        {
-            for time in (last + LAG_STEP_MS..step).step_by(LAG_STEP_MS as usize) {
-                let fraction = (time - last) as f64 / (step - last) as f64;
-                self.values.insert(time, before + (lag - before) * fraction);
-            }
-        }
         let largest = self.values.entry(step).or_default();
-        *largest = largest.max(lag);
+        *largest = largest.max(backup.lag_ms as f64);
     }
 
     fn chart(&self, observation: &Observation) -> Html {
@@ -192,20 +176,5 @@ fn card(id: &str, title: Html, Stat { value, note, is_warning }: Stat, chart: &H
             </p>
             { chart.clone() }
         </div>
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn close_lag_samples_are_interpolated_and_a_long_pause_leaves_a_gap() {
-        let mut backup_lag = BackupLagHistory::default();
-        for (step, lag) in [(0, 2.0), (6_000, 4.0), (60_000, 1.0)] {
-            backup_lag.add(step, lag);
-        }
-        let expected = [(0, 2.0), (3_000, 3.0), (6_000, 4.0), (60_000, 1.0)];
-        assert_eq!(backup_lag.values, BTreeMap::from(expected));
     }
 }
