@@ -8,8 +8,18 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::api::{Api, Error};
-use crate::poll::{RETRY_DELAY_MS, use_api};
+use crate::poll::{HIDDEN_CHECK_MS, RETRY_DELAY_MS, use_api};
 use crate::widgets;
+
+/// A refresh waits this many times the duration of the previous load, and at least the minimum.
+const REFRESH_DELAY_FACTOR: f64 = 10.0;
+const MIN_REFRESH_DELAY_MS: u32 = 1_000;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Refresh {
+    Never,
+    WhileVisible,
+}
 
 /// Spawns `run`, and respawns it whenever `key` changes. The previous task is aborted at its
 /// current await point.
@@ -33,7 +43,7 @@ fn spawn_abortable(task: LocalBoxFuture<'static, ()>) -> impl FnOnce() {
 /// The latest result of [`use_load`].
 pub(crate) struct Loaded<T> {
     pub(crate) result: Option<Result<T, Error>>,
-    /// How many results have arrived.
+    /// How many results have arrived, not counting refreshes.
     pub(crate) count: u32,
 }
 
@@ -61,19 +71,42 @@ where
     T: 'static,
     F: AsyncFn(&Api, &K) -> Result<T, Error> + 'static,
 {
+    use_refreshed_load(key, Refresh::Never, load)
+}
+
+/// Like [`use_load`], for a value that may change.
+#[hook]
+pub(crate) fn use_refreshed_load<K, T, F>(key: K, refresh: Refresh, load: F) -> Rc<Loaded<T>>
+where
+    K: Clone + PartialEq + 'static,
+    T: 'static,
+    F: AsyncFn(&Api, &K) -> Result<T, Error> + 'static,
+{
     let latest = use_mut_ref(|| Rc::new(Loaded { result: None, count: 0 }));
     let update = use_force_update();
     let shown = latest.borrow().clone();
-    use_task(key.clone(), async move |api| {
+    use_task((key.clone(), refresh), async move |api| {
+        let mut had_value = false;
         loop {
+            let began = dom::now();
             let result = load(&api, &key).await;
-            let is_transient = result.as_ref().is_err_and(Error::is_uncertain);
-            latest.replace_with(|it| Rc::new(Loaded { result: Some(result), count: it.count + 1 }));
+            let delay_ms = match (&result, refresh) {
+                (Err(error), _) if error.is_uncertain() => Some(RETRY_DELAY_MS),
+                (_, Refresh::WhileVisible) => Some(
+                    MIN_REFRESH_DELAY_MS.max(((dom::now() - began) * REFRESH_DELAY_FACTOR) as u32),
+                ),
+                (_, Refresh::Never) => None,
+            };
+            let added = u32::from(!std::mem::replace(&mut had_value, result.is_ok()));
+            latest.replace_with(|it| {
+                Rc::new(Loaded { result: Some(result), count: it.count + added })
+            });
             update.force_update();
-            if !is_transient {
-                return;
+            let Some(delay_ms) = delay_ms else { return };
+            dom::sleep(delay_ms).await;
+            while refresh == Refresh::WhileVisible && dom::is_hidden() {
+                dom::sleep(HIDDEN_CHECK_MS).await;
             }
-            dom::sleep(RETRY_DELAY_MS).await;
         }
     });
     shown

@@ -15,7 +15,7 @@ use super::api::{Api, Error};
 /// How often a waiting poll checks whether its route's in-flight request has finished, and whether
 /// the tab is visible again.
 const BUSY_CHECK_MS: u32 = 20;
-const HIDDEN_CHECK_MS: u32 = 250;
+pub(super) const HIDDEN_CHECK_MS: u32 = 250;
 /// The delay before a failed request is retried.
 pub(super) const RETRY_DELAY_MS: u32 = 2_000;
 

@@ -16,6 +16,8 @@ use crate::{escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) plan: Rc<Plan>,
+    #[prop_or_default]
+    pub(super) oncancel: Callback<()>,
     /// Notes shown below the plan.
     #[prop_or_default]
     pub(super) children: Html,
@@ -28,7 +30,7 @@ enum Stage {
 }
 
 #[component]
-pub(super) fn Preview(Props { plan, children }: &Props) -> Html {
+pub(super) fn Preview(Props { plan, oncancel, children }: &Props) -> Html {
     let access = use_access();
     let stage = use_state(|| Stage::Selecting);
     let groups = BTreeSet::from_iter(plan.steps.iter().map(|step| step.group));
@@ -68,7 +70,11 @@ pub(super) fn Preview(Props { plan, children }: &Props) -> Html {
     let label = if plan.source == Source::File { text::IMPORT } else { text::UNDO };
     let setter = stage.setter();
     let onclick = move |_| setter.set(Stage::Applying);
-    let cancel = move || stage.set(Stage::Cancelled);
+    let oncancel = oncancel.clone();
+    let cancel = move || {
+        stage.set(Stage::Cancelled);
+        oncancel.emit(());
+    };
     html! {
         <div class="stack plan" data-testid="plan">
             { widgets::status(&text::plan_summary(&selected_labels)) }

@@ -21,14 +21,15 @@ const KEY_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Props {
     pub(crate) target: PlanUndo,
     pub(crate) scope: UndoScope,
+    pub(crate) oncancel: Callback<()>,
 }
 
 #[component]
 pub(crate) fn UndoPreview(props: &Props) -> Html {
-    let Props { target, scope } = props.clone();
+    let Props { target, scope, oncancel } = props.clone();
     use_progress(async move |api, report| {
         let plan = plan(target.revision, scope, fetch_undo_steps(&api, target, &report).await?);
-        Ok(html! { <Preview plan={Rc::new(plan)} /> })
+        Ok(html! { <Preview plan={Rc::new(plan)} {oncancel} /> })
     })
 }
 

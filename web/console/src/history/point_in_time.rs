@@ -1,6 +1,7 @@
 //! Resolves the selected point in time to a revision, and shows the selected tab for it.
 
 use coracle_api::console::{GetPastChanges, PastChanges, PlanUndo};
+use coracle_web::dom::url;
 use yew::prelude::*;
 
 use super::Props;
@@ -92,10 +93,12 @@ fn content(location: &Location, past: &PastChanges) -> Html {
         HistoryTab::Undo => {
             let target =
                 PlanUndo { prefix, is_key: !location.key.is_empty(), revision, from: None };
+            let changes = location.with_tab(HistoryTab::Changes).fragment();
+            let oncancel = move |()| url::set_fragment(&changes);
             html! {
                 <>
                     <p>{ text::undo_heading(&target, location.undo_scope, &point_in_time) }</p>
-                    <UndoPreview {target} scope={location.undo_scope} />
+                    <UndoPreview {target} scope={location.undo_scope} {oncancel} />
                 </>
             }
         }

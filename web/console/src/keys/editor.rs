@@ -194,7 +194,7 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
             </label>
             if draft.is_escaped { <p class="faint">{ text::ESCAPING_HINT }</p> }
             if let Some(conflicting) = draft.conflicting_value() {
-                { conflict_notice(conflicting.as_ref()) }
+                { conflict_notice(conflicting.as_ref(), base.as_deref()) }
             }
             { widgets::error_message(draft.error.as_deref()) }
             { buttons(&draft, &access, onclose) }
@@ -218,11 +218,17 @@ fn buttons(draft: &Draft, access: &Access, onclose: Callback<Option<Data>>) -> H
     }
 }
 
-fn conflict_notice(conflicting: Option<&Rc<KeyValue>>) -> Html {
+fn conflict_notice(conflicting: Option<&Rc<KeyValue>>, base: Option<&KeyValue>) -> Html {
     html! {
         <div class="warning" data-testid="conflict">
             if let Some(kv) = conflicting {
-                <p role="alert">{ text::conflict_message(kv.mod_revision) }</p>
+                <p role="alert">
+                    if base.is_some() {
+                        { text::conflict_message(kv.mod_revision) }
+                    } else {
+                        { text::ALREADY_EXISTS }
+                    }
+                </p>
                 <Value {kv} />
             } else {
                 <p role="alert">{ text::CONCURRENTLY_DELETED }</p>

@@ -1,4 +1,4 @@
-//! The paginated results of a key search.
+//! The paginated results of a key search. Those of the current revision follow the store.
 
 use std::cell::RefCell;
 
@@ -6,7 +6,7 @@ use coracle_api::console::{Data, Search};
 use yew::prelude::*;
 
 use crate::api::{Api, Error};
-use crate::load::use_load;
+use crate::load::{Refresh, use_refreshed_load};
 use crate::strings::keys as text;
 use crate::{browser, escapes, widgets};
 
@@ -48,9 +48,11 @@ pub(crate) fn SearchResults(Props { search, item }: &Props) -> Html {
     let update = use_force_update();
     let list = use_node_ref();
     let cursors = selected_page.borrow().clone().unwrap_or_default();
-    let loaded = use_load((search.clone(), cursors), async |api, (search, cursors)| {
-        load(api, search, cursors.clone()).await
-    });
+    let refresh = if search.revision == 0 { Refresh::WhileVisible } else { Refresh::Never };
+    let loaded =
+        use_refreshed_load((search.clone(), cursors), refresh, async |api, (search, cursors)| {
+            load(api, search, cursors.clone()).await
+        });
     let focused = selected_page.borrow().is_some().then(|| list.clone());
     use_effect_with(loaded.count, move |_| focused.iter().for_each(browser::focus));
     let is_outdated = loaded.value().is_some_and(|page| page.search != *search);

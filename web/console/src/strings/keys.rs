@@ -33,6 +33,7 @@ pub(crate) const OVERWRITE: &str = "Replace it with my text";
 pub(crate) const CREATE_AGAIN: &str = "Create it again";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const DELETE: &str = "Delete";
+pub(crate) const ALREADY_EXISTS: &str = "Nothing was saved: this key already exists. Its value is:";
 pub(crate) const CONCURRENTLY_DELETED: &str =
     "Nothing was saved: the key was deleted in the meantime.";
 pub(crate) const NOT_DELETED: &str = "Nothing was deleted: the key changed in the meantime.";
