@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { LONG, assert, until } from "./harness.mjs";
+import { LONG, VIEWPORT, assert, until } from "./harness.mjs";
 import { cluster } from "./members.mjs";
 import { base64, operator } from "./operator.mjs";
 import { blankTab } from "./tabs.mjs";
@@ -142,6 +142,38 @@ test("logging out revokes the token of every tab, also of one that was elsewhere
   await click("log-out");
   await isLoggedOut(page, "did not confirm that your token is revoked");
   assert.ok(await accepts(tools, token));
+});
+
+test("logging out ends the session of a duplicated tab, and its edit is not saved", async (t) => {
+  const tools = await operator(t);
+  const { page, ctl, put, url } = tools;
+  await put("/a", "old");
+  await enableAuth(tools);
+  await canRevokeTokens([tools]);
+  const token = await logIn(page, tools, "root");
+  // As with "Duplicate tab", a tab that a page opens starts with a copy of its session storage.
+  const [copy] = await Promise.all([
+    page.context().waitForEvent("page"),
+    page.evaluate((address) => void open(address), `${url}/?console#keys&key=/a`),
+  ]);
+  await copy.setViewportSize(VIEWPORT);
+  await copy.getByTestId("edit").click();
+  await copy.getByTestId("edit-value").fill("new");
+  await tools.click("log-out");
+  await isLoggedOut(copy, /^You are logged out(, and your token is revoked)?\.$/);
+  assert.equal(await accepts(tools, token), false);
+  const body = JSON.stringify({ key: base64("/a"), value: base64("new"), mod_revision: 2 });
+  const headers = { authorization: token, "content-type": "application/json" };
+  assert.equal((await fetch(`${url}/console/edit`, { method: "POST", headers, body })).status, 401);
+  assert.equal(await ctl(["--user=root:secret", "get", "/a"]), "/a\nold\n");
+});
+
+test("the login form says why it is back", async (t) => {
+  const tools = await operator(t);
+  await enableAuth(tools);
+  await logIn(tools.page, tools, "reader");
+  await tools.ctl("--user=root:secret user passwd reader --interactive=false".split(" "), "new\n");
+  await isLoggedOut(tools.page, "Your token is no longer accepted");
 });
 
 test("logging out says that a JWT stays valid until the password changes", async (t) => {

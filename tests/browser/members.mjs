@@ -46,16 +46,19 @@ function etcdctl(endpoints) {
   };
 }
 
-/// Starts `coracle demo`. Returns the address of its console, the `client` URL of a member, and
-/// etcdctl for its members.
+/// Starts `coracle demo`. Returns the address of its console, the `client` URL of a member, etcdctl
+/// for its members, and its `output`.
 export async function demo(t, flags = []) {
-  const child = start(t, ["demo", "--", electionTimeout(3), ...flags], "SIGTERM");
+  const [own, ...clients] = await Array.fromAsync({ length: 4 }, async () => new URL(await freeUrl(t)).port);
+  const ports = [`--console-port=${own}`, `--client-ports=${clients}`];
+  const child = start(t, ["demo", ...ports, "--", electionTimeout(3), ...flags], "SIGTERM");
   const [, endpoints, url] = await until("the demo prints its address", () => {
     const found = /^endpoints: (\S+)\nconsole: (\S+)\n/m.exec(child.output);
     if (!found) throw new Error(child.output);
     return found;
   });
-  return { url, client: `http://${endpoints.split(",")[0]}`, ctl: etcdctl(endpoints) };
+  const client = `http://127.0.0.1:${clients[0]}`;
+  return { url, client, ctl: etcdctl(endpoints), output: child.output };
 }
 
 /// The URL of a free port. It is below those of outgoing connections, and the test holds the UDP

@@ -1,49 +1,60 @@
 //! The demo's console: it injects faults, merges the members' reports, and forwards the other
 //! requests to one member.
+//!
+//! The token in the console's URL admits a browser. With authentication enabled, a fault also needs
+//! the `root` role, except for the repair of everything: a fault can make logging in impossible.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::ExitStatusExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
 use coracle_api::console::{
-    Cluster, DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, Fault, GetCluster, GetSession, Link,
-    MAX_DELAY_MS, Member, PATH_PREFIX, ProcessState, ROUTES, Route, Session,
+    Cluster, DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, Fault, GetCluster, GetSession, Link, LogIn,
+    LogOut, MAX_DELAY_MS, Member, ProcessState, ROUTES, Revocation, Route, Session,
 };
-use coracle_core::error::Code;
+use coracle_core::error::{Code, Error};
 use coracle_core::limits::MAX_REQUEST_BYTES;
 use coracle_net::socket::Listener;
-use futures_util::future::{BoxFuture, join_all, select_ok};
+use futures_util::future::{BoxFuture, join_all, ready, select_ok};
 use http::Request;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use http::header::AUTHORIZATION;
 
-use super::MEMBER_COUNT;
+use super::logins::{Login, Logins};
+use super::member_console::{CALL_TIMEOUT, MemberConsole};
+use super::{MEMBER_COUNT, random_token};
 use crate::console::assets::WebAssets;
 use crate::console::site::{RouteCall, RouteError, Site, json};
 use crate::front::body::{HttpReply, RequestBody};
 use crate::front::call::{self, Status};
 use crate::front::{Front, Handler, ListenerSettings};
 use crate::local_cluster::LocalCluster;
-use crate::local_cluster::api::{self, listener_settings, round_trip};
+use crate::local_cluster::api::{self, listener_settings};
 use crate::local_cluster::members::name;
 use crate::local_cluster::network::{self, PartitionMode};
 use crate::security::browsers::KnownHosts;
 use crate::system::children::ChildState;
 
-/// Timeouts for a member's report, and for other requests. The second exceeds the member's own
-/// write timeout, whose error is more informative.
+/// The timeout for a member's report.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(900);
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The sender of a request; `None` if it is not logged in.
+type User<'a> = Option<&'a Arc<Login>>;
 
 pub(super) struct Demo {
     cluster: Arc<LocalCluster>,
     /// The port of each member's console.
     console_ports: Vec<u16>,
+    /// The token in the console's URL. Unlike the cluster's own, it does not bypass authentication.
+    pub(super) console_token: String,
     site: Site,
+    logins: Logins,
+    /// Whether authentication was enabled when a member last responded.
+    auth_enabled: AtomicBool,
     /// The index of the last known leader, which receives the requests that name no member.
     preferred_member: AtomicUsize,
 }
@@ -54,8 +65,15 @@ impl Demo {
         cluster: Arc<LocalCluster>,
         console_ports: Vec<u16>,
     ) -> Demo {
-        let site = Site::new(page, KnownHosts::default(), 2 * MAX_REQUEST_BYTES);
-        Demo { cluster, console_ports, site, preferred_member: AtomicUsize::new(0) }
+        Demo {
+            cluster,
+            console_ports,
+            console_token: random_token(),
+            site: Site::new(page, KnownHosts::default(), 2 * MAX_REQUEST_BYTES),
+            logins: Logins::default(),
+            auth_enabled: AtomicBool::new(false),
+            preferred_member: AtomicUsize::new(0),
+        }
     }
 
     /// Serves the web UI on its own thread; also returns its address.
@@ -67,24 +85,62 @@ impl Demo {
         Ok((Front::start(vec![(Listener::Tcp(listener), listener_settings())], 1, self)?, address))
     }
 
+    fn is_console_token(&self, given: &str) -> bool {
+        verify_slices_are_equal(given.as_bytes(), self.console_token.as_bytes()).is_ok()
+    }
+
     async fn route(&self, call: RouteCall) -> Result<Bytes, RouteError> {
-        if !self.cluster.is_valid_token(call.header(DEMO_TOKEN_HEADER).unwrap_or_default()) {
+        if !self.is_console_token(call.header(DEMO_TOKEN_HEADER).unwrap_or_default()) {
             let text = "the token is missing or belongs to an earlier demo; open the address that \
                         `coracle demo` printed";
             return Err(RouteError::new(Code::PermissionDenied, text));
         }
-        match call.name.as_str() {
-            Fault::NAME => call.run(|fault| self.inject_fault(fault)).await,
-            GetCluster::NAME => call.run(|_: GetCluster| self.cluster(&call)).await,
-            GetSession::NAME => call.run(|_: GetSession| self.session(&call)).await,
+        let token = call.header(AUTHORIZATION.as_str()).unwrap_or_default();
+        let login = self.logins.get(token);
+        let user = login.as_ref();
+        let result = match call.name.as_str() {
+            Fault::NAME => call.run(|fault| self.inject_fault(user, fault)).await,
+            GetCluster::NAME => call.run(|_: GetCluster| self.cluster(user)).await,
+            GetSession::NAME => call.run(|_: GetSession| self.session(user)).await,
+            LogIn::NAME => {
+                let member = self.console(self.target_member(&call)?);
+                call.run(|credentials| self.logins.log_in(member, credentials)).await
+            }
+            LogOut::NAME => call.run(|_: LogOut| ready(self.log_out(token))).await,
             name if ROUTES.contains(&name) => {
-                self.forward(self.target_member(&call)?, &call, &call.body, CALL_TIMEOUT).await
+                self.forward(self.target_member(&call)?, user, name, &call.body, CALL_TIMEOUT).await
             }
             _ => Err(RouteError::new(Code::NotFound, "the console has no such route")),
+        };
+        match result {
+            Err(RouteError(failure)) if failure.needs_login && !token.is_empty() => {
+                self.logins.revoke(token);
+                Err(Error::InvalidAuthToken.into())
+            }
+            result => result,
         }
     }
 
-    async fn inject_fault(&self, fault: Fault) -> Result<(), RouteError> {
+    fn log_out(&self, token: &str) -> Result<Revocation, RouteError> {
+        Ok(self
+            .logins
+            .revoke(token)
+            .then_some(Revocation::Revoked)
+            .ok_or(Error::InvalidAuthToken)?)
+    }
+
+    /// Rejects a user without the `root` role, if authentication is enabled.
+    async fn require_root(&self, user: User<'_>) -> Result<(), RouteError> {
+        match self.cluster(user).await?.is_restricted {
+            true => Err(Error::PermissionDenied.into()),
+            false => Ok(()),
+        }
+    }
+
+    async fn inject_fault(&self, user: User<'_>, fault: Fault) -> Result<(), RouteError> {
+        if fault != Fault::Heal {
+            self.require_root(user).await?;
+        }
         let LocalCluster { members, network, .. } = &*self.cluster;
         let failed = |error| RouteError::new(Code::Internal, format!("{error:#}"));
         let cut = |link: &mut network::Link| link.partition = Some(PartitionMode::Closed);
@@ -157,28 +213,43 @@ impl Demo {
 
     /// The console session. The console must open even if no member responds, because it has the
     /// buttons that restart them.
-    async fn session(&self, call: &RouteCall) -> Result<Session, RouteError> {
+    async fn session(&self, user: User<'_>) -> Result<Session, RouteError> {
         let pending = (0..MEMBER_COUNT)
-            .map(|index| Box::pin(self.query(index, call, &GetSession {}, REPORT_TIMEOUT)));
-        let session = select_ok(pending).await.map(|(first, _)| first).unwrap_or_default();
-        Ok(Session { can_write: true, is_demo: true, ..session })
+            .map(|index| Box::pin(self.query(index, None, &GetSession {}, REPORT_TIMEOUT)));
+        let session = select_ok(pending).await.ok().map(|(first, _)| first);
+        if let Some(session) = &session {
+            self.auth_enabled.store(session.auth_enabled, Ordering::Relaxed);
+        }
+        let auth_enabled = self.auth_enabled.load(Ordering::Relaxed);
+        Ok(Session {
+            auth_enabled,
+            user: user.filter(|_| auth_enabled).map(|login| login.user().to_owned()),
+            can_write: true,
+            is_demo: true,
+            max_put_bytes: session.and_then(|session| session.max_put_bytes),
+        })
     }
 
     /// Merges the members' reports. The demo's members come first, even after they were removed, so
     /// their numbers never change.
-    async fn cluster(&self, call: &RouteCall) -> Result<Cluster, RouteError> {
+    async fn cluster(&self, user: User<'_>) -> Result<Cluster, RouteError> {
         let report = |index| async move {
             match self.process_state(index) {
                 ProcessState::Paused(_) => Err(RouteError::new(Code::Unavailable, "it is paused")),
-                _ => self.query(index, call, &GetCluster { is_local: true }, REPORT_TIMEOUT).await,
+                _ => self.query(index, user, &GetCluster { is_local: true }, REPORT_TIMEOUT).await,
             }
         };
+        // If no member responds, the user's last known role applies.
+        let is_restricted = user.map_or(&self.auth_enabled, |login| &login.is_restricted);
         let (mut members, mut views) = (Vec::new(), Vec::new());
         for (index, view) in join_all((0..MEMBER_COUNT).map(report)).await.into_iter().enumerate() {
             let (id, process) = (self.cluster.network.id(index), self.process_state(index));
             let mut member = Member { id, name: name(index), ..Member::default() };
             match view {
-                Err(rejection) if rejection.0.needs_login => return Err(rejection),
+                Err(rejection) if rejection.0.needs_login => {
+                    is_restricted.store(true, Ordering::Relaxed);
+                    return Err(rejection);
+                }
                 Err(RouteError(failure)) => member.error = Some(failure.message),
                 Ok(view) => {
                     let own = view.members.iter().find(|it| it.id == view.viewpoint);
@@ -195,11 +266,16 @@ impl Demo {
         if let Some(leader) = members.iter().position(leads) {
             self.preferred_member.store(leader, Ordering::Relaxed);
         }
-        let (_, index, mut newest) = views.into_iter().max_by_key(|it| it.0).unwrap_or_default();
+        let newest = views.into_iter().max_by_key(|it| it.0);
+        if let Some((_, _, view)) = &newest {
+            is_restricted.store(view.is_restricted, Ordering::Relaxed);
+        }
+        let (_, index, mut newest) = newest.unwrap_or_default();
+        newest.is_restricted = is_restricted.load(Ordering::Relaxed);
         // The demo can reach members that a user has added only through one of the members it
         // started.
         if newest.members.iter().any(|listed| members.iter().all(|own| own.id != listed.id)) {
-            let all = self.query(index, call, &GetCluster::default(), 2 * REPORT_TIMEOUT).await;
+            let all = self.query(index, user, &GetCluster::default(), 2 * REPORT_TIMEOUT).await;
             newest = all.unwrap_or(newest);
         }
         merge_member_list(&mut members, &newest.members);
@@ -207,46 +283,46 @@ impl Demo {
         Ok(Cluster { viewpoint: 0, now_ms, members, links, ..newest })
     }
 
+    fn console(&self, index: usize) -> MemberConsole {
+        MemberConsole { index, port: self.console_ports[index] }
+    }
+
     async fn query<R: Route>(
         &self,
         index: usize,
-        call: &RouteCall,
+        user: User<'_>,
         request: &R,
         limit: Duration,
     ) -> Result<R::Response, RouteError> {
-        let response = self.forward(index, call, &json(request), limit).await?;
-        serde_json::from_slice(&response)
-            .map_err(|it| RouteError::new(Code::Internal, it.to_string()))
+        let response = self.forward(index, user, R::NAME, &json(request), limit).await?;
+        self.console(index).decode::<R>(&response)
     }
 
-    /// Forwards `body` to a member's console, with the route and the credentials of `call`.
     async fn forward(
         &self,
         index: usize,
-        call: &RouteCall,
+        user: User<'_>,
+        route: &str,
         body: &[u8],
         limit: Duration,
     ) -> Result<Bytes, RouteError> {
-        let token = call.header("authorization").map(|it| format!("Authorization: {it}\r\n"));
-        let (route, token, length) = (&call.name, token.unwrap_or_default(), body.len());
-        let head = format!(
-            "POST {PATH_PREFIX}{route} HTTP/1.0\r\nHost: localhost\r\n{token}\
-             Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
-        );
-        let pending = async {
-            let address = (Ipv4Addr::LOCALHOST, self.console_ports[index]);
-            round_trip(TcpStream::connect(address).await?, &[head.as_bytes(), body].concat()).await
-        };
-        let failed = |code, text| RouteError::new(code, format!("{} {text}", name(index)));
-        match timeout(limit, pending).await {
-            Ok(Ok((200, body))) => Ok(body),
-            Ok(Ok((_, body))) => Err(serde_json::from_slice(&body)
-                .map_or_else(|_| failed(Code::Internal, "sent an invalid response"), RouteError)),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                Err(failed(Code::Unavailable, "is not running"))
-            }
-            Ok(Err(_)) => Err(failed(Code::Unavailable, "exited before responding")),
-            Err(_) => Err(failed(Code::DeadlineExceeded, "did not respond in time")),
+        let member = self.console(index);
+        match user {
+            Some(login) => member.within(limit, login.post(member, route, body)).await,
+            None => member.within(limit, member.post(route, None, body)).await,
+        }
+    }
+
+    /// Lets `coracle fault` use the console's URL, unless authentication is enabled.
+    async fn exchange_console_token(&self, request: &mut Request<RequestBody>) {
+        let given = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        if given
+            .and_then(|it| it.strip_prefix("Bearer "))
+            .is_some_and(|it| self.is_console_token(it))
+            && self.require_root(None).await.is_ok()
+            && let Ok(own) = format!("Bearer {}", self.cluster.token).try_into()
+        {
+            request.headers_mut().insert(AUTHORIZATION, own);
         }
     }
 }
@@ -296,9 +372,10 @@ impl Handler for Demo {
     async fn http(
         self: &Arc<Self>,
         _: ListenerSettings,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
     ) -> HttpReply {
         if request.uri().path().starts_with(api::PATH) {
+            self.exchange_console_token(&mut request).await;
             return self.cluster.handle_request(request).await;
         }
         self.site.respond(request, |call| self.route(call)).await

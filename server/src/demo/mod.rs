@@ -1,12 +1,14 @@
 //! `coracle demo`: three member processes, and a web console for injecting faults into them.
 //!
 //! ```text
-//! browser ──► front (the web UI, the token) ──► the console of each member
+//! browser ──► front (the web UI, logins) ──► the console of each member
 //!               └─ faults of the console and of `coracle fault` ──► local_cluster
 //! ```
 
 mod directory;
 mod front;
+mod logins;
+mod member_console;
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
@@ -136,7 +138,7 @@ pub fn run(options: &Options) -> Result<()> {
         let supervise = async {
             cluster.start_members()?;
             wait_for_leader(&cluster).await?;
-            print_welcome(&cluster, &dir, address, has_page);
+            print_welcome(&cluster, &dir, address, has_page.then_some(&demo.console_token));
             loop {
                 sleep(POLL_INTERVAL).await;
                 cluster.members.iter().for_each(report_exit);
@@ -238,8 +240,14 @@ fn report_exit(member: &Member) {
     ));
 }
 
-/// Prints the addresses and some commands to try. The console's URL is on the last line.
-fn print_welcome(cluster: &LocalCluster, dir: &DemoDir, address: SocketAddr, has_page: bool) {
+/// Prints the addresses and some commands to try. The console's URL is on the last line,
+/// unless there is no web UI and so no `console_token`.
+fn print_welcome(
+    cluster: &LocalCluster,
+    dir: &DemoDir,
+    address: SocketAddr,
+    console_token: Option<&str>,
+) {
     let ports = Vec::from_iter(cluster.members.iter().map(|member| member.client_port));
     let all = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}"))).join(",");
     let (program, token) = (std::env::args().next().unwrap_or_default(), &cluster.token);
@@ -267,10 +275,14 @@ fn print_welcome(cluster: &LocalCluster, dir: &DemoDir, address: SocketAddr, has
          Press Ctrl-C to stop the demo.\n\n\
          endpoints: {all}"
     ));
-    match has_page {
-        true => print_line(&format!("console: http://{address}/?console#token={token}")),
-        false => print_line(assets::MISSING_UI_MESSAGE),
+    match console_token {
+        Some(token) => print_line(&format!("console: http://{address}/?console#token={token}")),
+        None => print_line(assets::MISSING_UI_MESSAGE),
     }
+}
+
+fn random_token() -> String {
+    format!("{:032x}", rand::random::<u128>())
 }
 
 fn print_line(text: &str) {

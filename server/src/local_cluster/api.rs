@@ -153,8 +153,8 @@ impl LocalCluster {
             .and_then(|it| it.strip_prefix("Bearer "))
             .is_some_and(|it| self.is_valid_token(it))
         {
-            let text = "the token is missing or belongs to another cluster; send the one that \
-                        this cluster has printed or passed in CORACLE_FAULT_TOKEN";
+            let text = "the token is missing or belongs to another cluster; send the --token \
+                        that this cluster has printed, or its CORACLE_FAULT_TOKEN";
             return Err(http_error(StatusCode::UNAUTHORIZED, text));
         }
         let name = head.uri.path().strip_prefix(PATH);

@@ -103,7 +103,7 @@ impl LocalCluster {
     }
 
     /// Whether `given` is the cluster's token.
-    pub(crate) fn is_valid_token(&self, given: &str) -> bool {
+    fn is_valid_token(&self, given: &str) -> bool {
         let (given, token) = (given.as_bytes(), self.token.as_bytes());
         aws_lc_rs::constant_time::verify_slices_are_equal(given, token).is_ok()
     }

@@ -229,6 +229,7 @@ impl Api {
         // again meanwhile.
         if failure.needs_login && token.is_some() && token == *self.0.user_token.borrow() {
             self.set_user_token(None);
+            self.set_logout_status(Some(LogoutStatus::Rejected));
         }
         match StoreError::from_wire(failure.code, failure.message.clone()) {
             StoreError::PermissionDenied => {

@@ -80,7 +80,7 @@ fn Page(PageProps { logout }: &PageProps) -> Html {
     current.replace(Location::clone(&location));
     use_memo((), |()| browser::guard_unload(unsaved::exists));
     use_effect_with((), {
-        let location = location.setter();
+        let (api, location) = (api.clone(), location.setter());
         move |()| {
             let listener = url::on_fragment_change(move || {
                 // A demo that was restarted on the same port prints a new token.
@@ -106,6 +106,8 @@ fn Page(PageProps { logout }: &PageProps) -> Html {
     let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_POLL_MS));
     polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::set_current_user);
     let needs_login = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
+    let is_rejected = needs_login && api.has_user_token();
+    let logout = logout.clone().or(is_rejected.then_some(LogoutStatus::Rejected));
     html! {
         <div class="console">
             <Header session={polled.value.clone()} view={(!needs_login).then_some(location.view)}

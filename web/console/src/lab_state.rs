@@ -37,7 +37,7 @@ pub(crate) fn to_lab_state(observation: &Observation) -> (Lab, LiveCluster) {
     (
         lab,
         LiveCluster {
-            is_demo: observation.is_demo(),
+            can_inject_faults: observation.can_inject_faults(),
             labels,
             round_trips: round_trips(observation),
         },

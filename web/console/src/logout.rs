@@ -49,7 +49,7 @@ pub(crate) fn has_missed_logout() -> bool {
     dom::stored(NAME).is_some_and(|marker| Some(marker) != dom::stored_in_session(NAME))
 }
 
-/// What became of the token at this tab's latest logout.
+/// What became of the token when this tab's latest login ended.
 #[derive(Clone, PartialEq)]
 pub(crate) enum LogoutStatus {
     Pending,
@@ -57,6 +57,8 @@ pub(crate) enum LogoutStatus {
     /// The member already rejects the token: it has expired, or a copy of this tab has revoked it.
     AlreadyInvalid,
     Failed(Error),
+    /// The user has not logged out, but the member rejects the token.
+    Rejected,
 }
 
 impl LogoutStatus {
@@ -77,6 +79,7 @@ impl LogoutStatus {
             LogoutStatus::Answered(Revocation::UpgradePending) => {
                 ("is-warning", text::upgrade_pending())
             }
+            LogoutStatus::Rejected => ("is-warning", text::REJECTED.into()),
             LogoutStatus::Failed(error) => ("is-warning", text::unconfirmed(&error.message())),
         };
         html! {

@@ -15,8 +15,8 @@ use crate::{dom, strings};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveCluster {
-    /// Whether this is the demo's cluster, in which actions inject faults.
-    pub is_demo: bool,
+    /// Whether actions inject faults: in the demo's cluster, if the user may.
+    pub can_inject_faults: bool,
     /// One label per member, in the order of the nodes.
     pub labels: Vec<MemberLabel>,
     /// For each pair of nodes, smaller number first: the formatted round-trip time, and whether it
@@ -56,9 +56,9 @@ pub fn demo_fault(action: &Action) -> Option<Fault> {
 }
 
 impl ClusterView {
-    /// Whether the view shows a real cluster, other than the demo's, and so offers no actions.
+    /// Whether the view shows a real cluster that offers no actions.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.live.as_ref().is_some_and(|live| !live.is_demo)
+        self.live.as_ref().is_some_and(|live| !live.can_inject_faults)
     }
 
     pub(crate) fn label(&self, node: NodeNumber) -> Option<&MemberLabel> {

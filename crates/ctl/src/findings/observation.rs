@@ -90,6 +90,10 @@ impl Observation {
     pub fn is_demo(&self) -> bool {
         self.cluster.viewpoint == 0
     }
+
+    pub fn can_inject_faults(&self) -> bool {
+        self.is_demo() && !self.cluster.is_restricted
+    }
 }
 
 /// Keeps samples of recent reports, oldest first, to compute trends.

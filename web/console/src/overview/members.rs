@@ -24,11 +24,13 @@ pub(super) fn members(observation: &Observation, actions: &ActionSink) -> Html {
         <section class="box members" aria-label={text::MEMBERS}>
             <header>
                 <h2>{ text::MEMBERS }</h2>
-                if observation.is_demo() {
+                if observation.can_inject_faults() {
                     <small>{ text::DEMO_HINT }</small>
                     <button data-testid="heal" onclick={heal} title={text::HEAL_HINT}>
                         { icon(Icon::Heal) }{ HEAL }
                     </button>
+                } else if observation.is_demo() {
+                    <small>{ strings::permissions::FAULTS_RESTRICTED }</small>
                 } else if let Some(local) = observation.member(observation.cluster.viewpoint) {
                     <small>{ text::serving_member_note(&strings::member_name(local)) }</small>
                 }

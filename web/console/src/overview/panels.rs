@@ -25,7 +25,9 @@ pub(super) fn panel(observation: &Observation, selection: &Selection) -> Html {
     match *selection {
         Selection::Node(node) if let Some(member) = member(node) => html! {
             <>
-                if member.process.is_some() { <NodeActions {node} /> }
+                if member.process.is_some() && observation.can_inject_faults() {
+                    <NodeActions {node} />
+                }
                 <div class="inspect" data-testid="member-panel">
                     if member.process.is_some() {
                         <><TryWrite key={node} {node} name={strings::member_name(member)} /></>
@@ -35,7 +37,7 @@ pub(super) fn panel(observation: &Observation, selection: &Selection) -> Html {
                 </div>
             </>
         },
-        Selection::Link(a, b) if observation.is_demo() => html! { <LinkPanel {a} {b} /> },
+        Selection::Link(a, b) if observation.can_inject_faults() => html! { <LinkPanel {a} {b} /> },
         Selection::Link(a, b) if let Some((one, other)) = member(a).zip(member(b)) => {
             let directions = [(one, other), (other, one)].into_iter();
             let missing: Vec<_> = directions

@@ -5,6 +5,8 @@ pub(crate) const LOGGED_OUT: &str = "You are logged out.";
 pub(crate) const REVOKED: &str = "You are logged out, and your token is revoked.";
 pub(crate) const JWT: &str = "You are logged out, but your token is a JWT, which cannot be \
     revoked. A copy of it stays valid until it expires, or until your password is changed.";
+pub(crate) const REJECTED: &str = "Your token is no longer accepted: it expired, the member \
+    restarted, or your account changed. Log in again.";
 const REMAINING_VALIDITY: &str = "A copy of it may still work until your password is changed.";
 
 pub(crate) fn upgrade_pending() -> String {

@@ -1,12 +1,13 @@
 //! The messages about what a user without the `root` role may not see or do.
 
 use coracle_api::console::{
-    AdminRequest, CompareKeys, Disconnect, Edit, EditKeys, Export, GetChanges, GetHistory, GetKey,
-    ListAccounts, ListKeys, ListLeases, PlanUndo, Route, Search, Undo,
+    AdminRequest, CompareKeys, Disconnect, Edit, EditKeys, Export, Fault, GetChanges, GetHistory,
+    GetKey, ListAccounts, ListKeys, ListLeases, PlanUndo, Route, Search, Undo,
 };
 
 pub(crate) const SLOW_REQUESTS_RESTRICTED: &str =
     "Only the root role sees the keys and callers of slow requests.";
+pub(crate) const FAULTS_RESTRICTED: &str = "Only the root role can inject faults.";
 pub(crate) const CANNOT_WRITE: &str =
     "Your roles do not allow you to change this. “Users” lists your permissions.";
 pub(crate) const CANNOT_WRITE_NAME: &str =
@@ -43,6 +44,7 @@ pub(crate) fn permission_denied_message(route: &str) -> &'static str {
              managing a lease requires write permission on all its keys."
         }
         ListAccounts::NAME => "Only the root role can see other users and their roles.",
+        Fault::NAME => FAULTS_RESTRICTED,
         Disconnect::NAME => "Only the root role can disconnect a caller.",
         _ => "Your roles do not allow you to see this. “Users” lists your permissions.",
     }
