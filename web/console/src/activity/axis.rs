@@ -10,8 +10,6 @@ const INTERVALS_MAX: u64 = 8;
 /// Members update the current time step once per second, so a step at least this old has data from
 /// all of them.
 const SETTLE_TIME_MS: u64 = 2_000;
-/// The selected time's label hides other labels within this percentage of the width.
-const LABEL_GAP_MIN_PERCENT: f64 = 6.0;
 
 /// A time axis, in milliseconds. Its length and its step are both nonzero.
 #[derive(Clone, Copy)]
@@ -54,25 +52,22 @@ impl Axis {
         self.x_percent(time + self.step / 2)
     }
 
-    /// Renders ticks at round times, with labels except near the `selected` step.
+    /// Renders ticks at round times, with labels. The style sheet hides a label that is too close
+    /// to that of the `selected` step.
     pub(super) fn labels(self, selected: u64) -> Html {
         let length = self.until - self.from;
         let mut intervals = LABEL_INTERVALS.into_iter().map(|minutes| minutes * 60_000);
         let interval =
             intervals.find(|interval| interval * INTERVALS_MAX >= length).unwrap_or(length);
         let times = (self.from.next_multiple_of(interval)..=self.until).step_by(interval as usize);
-        let is_clear = |time: &u64| {
-            (self.x_percent(*time) - self.center_percent(selected)).abs() > LABEL_GAP_MIN_PERCENT
-        };
         let label = |time| {
-            html! {
-                <time style={left_style(self.x_percent(time))}>
-                    { browser::format_hour_minute(time) }
-                </time>
-            }
+            let left = self.x_percent(time);
+            let distance = (left - self.center_percent(selected)).abs();
+            let style = format!("{};--distance:{distance:.2}cqw", left_style(left));
+            html! { <time {style}>{ browser::format_hour_minute(time) }</time> }
         };
         let tick = |time| html! { <i style={left_style(self.x_percent(time))} /> };
-        let labels = times.clone().filter(is_clear).map(label);
+        let labels = times.clone().map(label);
         times.map(tick).chain(labels).collect()
     }
 }

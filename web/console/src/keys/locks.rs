@@ -46,12 +46,13 @@ pub(crate) fn LockList(Props { prefix, onprefix }: &Props) -> Html {
 
 fn row(lock: &Lock) -> Html {
     let keys = Location::new(View::Keys, &[&lock.name[..], b"/"].concat());
+    let [_, holder, waiters] = text::LOCK_COLUMNS;
     let more = (lock.waiter_count as usize).saturating_sub(lock.waiters.len());
     html! {
         <tr>
             <th scope="row">{ widgets::link(&keys, widgets::key(&lock.name)) }</th>
-            <td>{ render_contender(&lock.holder) }</td>
-            <td>
+            <td data-label={holder}>{ render_contender(&lock.holder) }</td>
+            <td data-label={waiters}>
                 if lock.waiters.is_empty() { { widgets::muted_text(strings::NONE) } }
                 { for lock.waiters.iter().map(render_contender) }
                 if more > 0 { <small>{ overflow_label(more) }</small> }
