@@ -44,6 +44,13 @@ for (const viewport of [PHONE, SMALL_PHONE]) {
       assert.deepEqual(await coveredControls(page), [], `a node over ${view}`);
       await id(page, "side-close").click();
     }
+    await showView(page, "keys");
+    await settled(page);
+    const isWhole = (area) => area.scrollHeight <= area.clientHeight;
+    assert.ok(await id(page, "keys").locator(".cells-scroll").evaluate(isWhole), "the table of keys is squeezed");
+    await openPanel(page, first);
+    await page.keyboard.type("get x");
+    assert.equal(await id(page, "terminal-input").inputValue(), "get x");
   });
 }
 

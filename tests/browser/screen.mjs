@@ -42,7 +42,7 @@ export async function rewind(page, millis) {
   await settled(page);
 }
 
-/// The visible controls whose centre takes clicks for something else. Controls that are scrolled
+/// The visible controls that the window cuts off, or whose centre is covered. Controls that are scrolled
 /// out of view do not count, nor do those under a menu or a notice, which the visitor can close.
 export async function coveredControls(page) {
   await settled(page);
@@ -54,8 +54,9 @@ export async function coveredControls(page) {
       for (let outer = control.parentElement; outer; outer = outer.parentElement) {
         const { left, right, top, bottom } = outer.getBoundingClientRect();
         const scrolls = /auto|scroll/.test(getComputedStyle(outer).overflow);
-        if (scrolls && (x < left || x > right || y < top || y > bottom)) return false;
+        if (scrolls && (x < left || x >= right || y < top || y >= bottom)) return false;
       }
+      if (!control.closest("table") && (box.left < -1 || box.right > innerWidth + 1)) return true;
       const top = document.elementFromPoint(x, y);
       if (!top) return document.documentElement.scrollHeight <= innerHeight;
       // A table's sticky row header covers the cells that have scrolled under it.

@@ -192,6 +192,9 @@ impl Controller {
         if let Some(page) = layout::find(".page:not(.has-terminal)") {
             page.set_class_name(&format!("{} has-terminal", page.class_name()));
         }
+        if let Some(page) = layout::find(".page.is-compact.has-side-panel") {
+            page.set_class_name(&page.class_name().replace("has-side-panel", ""));
+        }
         dom::focus(TERMINAL_INPUT);
     }
 }
