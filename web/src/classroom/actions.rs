@@ -308,7 +308,7 @@ impl ClassroomControl {
         let (control, cluster) =
             (self.clone(), ScriptCluster::new(&self.director, ScriptKind::Step));
         spawn_local(async move {
-            let mut result = play::prepare(&cluster, &task).await;
+            let mut result = cluster.without_drawing(play::prepare(&cluster, &task)).await;
             let initial_state = match task.incident {
                 Some(_) => cluster.state().await.ok().map(incident::initial_view),
                 None => None,

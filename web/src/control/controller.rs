@@ -67,7 +67,7 @@ impl Controller {
             }
             let now = dom::now();
             let messages = reports.into_iter().map(|report| Msg::EngineReport(report, now));
-            reported.dispatch_all(messages);
+            reported.dispatch_reports(messages);
             if !is_recorded.get() && has_saved_disks(&reported.read()) {
                 is_recorded.set(true);
                 dom::store(HAS_DISKS_KEY, "1");

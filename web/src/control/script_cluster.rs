@@ -71,6 +71,22 @@ impl ScriptCluster {
         self.is_current().then_some(&self.director.engine).ok_or_else(String::new)
     }
 
+    /// Runs a setup script, and draws only its result. Each of its instructions is a round trip
+    /// through this thread, and would otherwise wait for the previous one to be rendered.
+    pub(crate) async fn without_drawing<T>(&self, setup: impl Future<Output = T>) -> T {
+        let store = &self.director.store;
+        let superseded = pin!(async {
+            while self.is_current() {
+                _ = store.next_change().await;
+            }
+        });
+        let setup = pin!(setup);
+        match store.hold_drawing(select(setup, superseded)).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), setup)) => setup.await,
+        }
+    }
+
     /// The trace hash and the virtual time, which together identify the run so far.
     pub(crate) async fn fingerprint(&self) -> Result<String, String> {
         match self.engine()?.request_quietly(|id| Request::TraceHash { id }).await? {

@@ -16,6 +16,8 @@ struct StoreInner {
     state: RefCell<State>,
     subscribers: Subscribers,
     dispatch_count: Cell<u64>,
+    /// Each running [`Store::hold_drawing`] holds a clone.
+    drawing_holds: Rc<()>,
     /// Tasks waiting for the next state change, which wakes them by dropping these senders.
     change_waiters: RefCell<Vec<oneshot::Sender<()>>>,
     /// Tasks in [`Store::sleep`]. Dropping a sender wakes its task early.
@@ -62,9 +64,34 @@ impl Store {
 
     /// Makes several changes, and then calls all subscribers once.
     pub(crate) fn dispatch_all(&self, msgs: impl IntoIterator<Item = Msg>) {
+        self.reduce(msgs);
+        self.0.subscribers.notify();
+    }
+
+    /// Like [`Store::dispatch_all`], for the engine's reports, which are not always drawn.
+    pub(super) fn dispatch_reports(&self, msgs: impl IntoIterator<Item = Msg>) {
+        self.reduce(msgs);
+        if self.is_drawing() {
+            self.0.subscribers.notify();
+        }
+    }
+
+    fn reduce(&self, msgs: impl IntoIterator<Item = Msg>) {
         msgs.into_iter().for_each(|msg| self.0.state.borrow_mut().reduce(msg));
         self.0.change_waiters.take();
-        self.0.subscribers.notify();
+    }
+
+    /// Keeps the engine's reports from being drawn until `work` has finished.
+    pub(super) async fn hold_drawing<T>(&self, work: impl Future<Output = T>) -> T {
+        let hold = self.0.drawing_holds.clone();
+        let result = work.await;
+        drop(hold);
+        self.dispatch_all([]);
+        result
+    }
+
+    pub(crate) fn is_drawing(&self) -> bool {
+        Rc::strong_count(&self.0.drawing_holds) == 1
     }
 
     /// Resolves at the first state change after this call.

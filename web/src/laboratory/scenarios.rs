@@ -115,7 +115,8 @@ async fn play_next_stop(
 ) -> Result<(), String> {
     let stop = guide.stop_states.len();
     if approach != Approach::Continue {
-        guide.player = story::prepare(cluster, &guide.story.steps[..=stop]).await?;
+        let setup = story::prepare(cluster, &guide.story.steps[..=stop]);
+        guide.player = cluster.without_drawing(setup).await?;
     }
     if approach != Approach::RestartAndRelease {
         cluster.pace.set(Pace::Scenario);

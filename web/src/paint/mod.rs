@@ -96,7 +96,7 @@ pub(crate) fn start(control: Controller, poll: impl Fn() + 'static) {
                 let passed = (dom::now() - painter.last_paint_ms).min(ADVANCE_MS_MAX);
                 control.store.dispatch_all([PinMsg::Clip(ClipCommand::Advance(passed)).into()]);
             }
-            let is_moving = painter.repaint(&control.store.read());
+            let is_moving = control.store.is_drawing() && painter.repaint(&control.store.read());
             // Sleep while idle: each animation frame costs CPU time, even if it draws nothing.
             if !is_moving {
                 dom::completes_within(IDLE_FRAME_MS, change).await;
