@@ -1,5 +1,6 @@
 // Starts the laboratory or the console, or explains in a sentence why it cannot run. The
 // laboratory's page and its workers run the same program, which the browser compiles once.
+import { keepOffline } from "./release.js";
 
 // Shows a sentence of index.html with this name.
 const problem = async (name, reason = "") => {
@@ -125,22 +126,6 @@ const engine = (script, isGuest) => {
   }
 };
 
-// The first offline copy begins this many milliseconds after the program's start. Until then, the
-// nodes and the first lesson need the processor and the connection.
-const OFFLINE_DELAY_MS = 1_000;
-
-// The service worker stores the page's files for visits without a network, and gives this tab only
-// files of its own release. Browsers permit this only with HTTPS or on localhost.
-const keepOffline = async () => {
-  const { content: release } = document.querySelector("meta[name=coracle-release]");
-  const tell = () => navigator.serviceWorker.controller?.postMessage({ release });
-  navigator.serviceWorker.oncontrollerchange = tell;
-  tell();
-  await new Promise((resolve) => setTimeout(resolve, OFFLINE_DELAY_MS));
-  // This comes last, because it waits while the browser has an update of the worker in its queue.
-  await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
-};
-
 /**
  * Loads a style sheet after those of index.html, so that its rules take precedence.
  * @type {(href: string) => Promise<void>}
@@ -169,7 +154,7 @@ const start = async () => {
   if ("console" in document.documentElement.dataset) return startConsole();
   if ("class" in document.documentElement.dataset) {
     await (await import("./class-page.js")).start(program);
-    return keepOffline().catch(() => {});
+    return keepOffline();
   }
   if (isEmbedded) {
     await parsed;
@@ -205,7 +190,7 @@ const start = async () => {
   const { default: init } = await glue;
   await parsed;
   await init({ module_or_path: module });
-  keepOffline().catch(() => {});
+  keepOffline();
 };
 
 // Converts a lesson in Markdown from another site (web/src/library/load.rs). The program for this

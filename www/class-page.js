@@ -37,18 +37,10 @@ function startJob(job) {
   return { result: () => result, end };
 }
 
-/** Asks offline.js to add the program to the copy of this release. */
-async function keepOffline() {
-  const { content: release } = document.querySelector("meta[name=coracle-release]");
-  const { active } = await navigator.serviceWorker.ready;
-  active.postMessage({ release, extras: [GLUE, PROGRAM] });
-}
-
 /** @type {(compile: (file: string) => Promise<WebAssembly.Module>) => Promise<void>} */
 export async function start(compile) {
   const [{ default: init }, compiled] = await Promise.all([import(GLUE), compile(PROGRAM)]);
   module = compiled;
   Object.assign(window, { startJob });
   await init({ module_or_path: module });
-  keepOffline().catch(() => {});
 }

@@ -2,11 +2,14 @@
 //
 // A page comes from the server, so that a new release is visible immediately. If the server fails,
 // it comes from the newest copy. All further files of a tab come from the copy of the tab's own
-// release, or from the server while there is no such copy.
+// release, or from the server while there is no such copy. So does a frame whose URL names the
+// `release` of the page around it.
 
 /** The hash of each file. The entry of `FRONT` is the name of the release. */
 const LIST = "files.json";
 const FRONT = "index.html";
+/** The paths of the exercises' and the homework's files (xtask/src/exercises.rs). */
+const EXTRAS = "extras.json";
 /** The folder of the site. */
 const SITE = new URL("./", location.href).href;
 /** The beginning of the caches' names. Several sites can share an origin. */
@@ -32,6 +35,12 @@ const noted = async (name) => (await caches.match(name, { cacheName: NOTES }))?.
 
 /** @type {(client: string) => string} */
 const tab = (client) => `tab?${client}`;
+
+/**
+ * Asks the server. Without `Cache-Control`, the HTTP cache could answer with an earlier release.
+ * @type {(request: Request) => Promise<Response>}
+ */
+const revalidate = (request) => fetch(request, { cache: "no-cache" });
 
 /** @type {(page: string) => string | undefined} */
 const releaseOf = (page) => /name="coracle-release" content="(\w+)"/.exec(page)?.[1];
@@ -72,8 +81,12 @@ const load = async (files, file, signal) => {
     const answer = await source();
     if (!answer?.ok) continue;
     const bytes = await answer.arrayBuffer();
+    if (!(await isListed(files, file, bytes))) continue;
     // A new response, because browsers reject a redirected one as a page.
-    if (await isListed(files, file, bytes)) return new Response(bytes, { headers: answer.headers });
+    const copy = new Response(bytes, { headers: answer.headers });
+    // Otherwise the browser's memory cache could pass it on to a page of the next release.
+    copy.headers.set("cache-control", "no-cache");
+    return copy;
   }
   throw new Error(`the server does not have the listed ${file}`);
 };
@@ -91,6 +104,22 @@ const prune = async () => {
   for (const name of own.filter((name) => !needed.includes(name))) await caches.delete(name);
 };
 
+/**
+ * Adds the `EXTRAS` to the copy of a release. Their paths belong to that release, so their content
+ * needs no check. The demo builds them last, so any that are missing are left for the next visit.
+ * @type {(release: string, signal: AbortSignal) => Promise<void>}
+ */
+const storeExtras = async (release, signal) => {
+  const copy = await caches.open(PREFIX + release);
+  const add = async (/** @type {string} */ file) => {
+    if (await stored(release, file)) return;
+    const answer = await fetch(file, { signal });
+    if (answer.ok) await copy.put(file, answer);
+    else if (answer.status !== 404) throw new Error(`the server has failed to send ${file}`);
+  };
+  await Promise.all((await (await copy.match(EXTRAS)).json()).map(add));
+};
+
 /** Stores the server's release. Fails if the server has only a part of it. */
 const store = () =>
   navigator.locks.request(PREFIX, async () => {
@@ -106,21 +135,10 @@ const store = () =>
       // The list is stored last, because it means that all other files are stored.
       await copy.put(LIST, list);
     }
+    await storeExtras(release, signal);
     await note(NEWEST, release);
     await prune();
   });
-
-/**
- * Adds files that are loaded on demand to the copy of a release, all or none. Their addresses
- * belong to one release (xtask/src/exercises.rs), so their content needs no check.
- * @type {(release: string, files?: string[]) => Promise<void>}
- */
-const storeExtras = async (release, files) => {
-  if (!files || (await stored(release, files[0]))) return;
-  const signal = AbortSignal.timeout(STORE_MS);
-  const requests = files.map((file) => new Request(file, { cache: "force-cache", signal }));
-  await (await caches.open(PREFIX + release)).addAll(requests);
-};
 
 /**
  * The server's answer, or `undefined` if the server is unreachable, fails or is too slow.
@@ -140,11 +158,17 @@ const served = (answer, millis) =>
  * @type {(event: WorkerEvent, file: string) => Promise<Response>}
  */
 const answerPage = async ({ request, resultingClientId }, file) => {
+  const asked = new URL(request.url).searchParams.get("release");
+  const own = asked && (await stored(asked, file));
+  if (own) {
+    await note(tab(resultingClientId), asked).catch(() => {});
+    return own;
+  }
   const newest = await noted(NEWEST);
   const copy = await stored(newest, file);
-  if (!copy || !file.endsWith(".html")) return fetch(request).catch(() => copy ?? Response.error());
+  if (!copy || !file.endsWith(".html")) return revalidate(request).catch(() => copy ?? Response.error());
   const whole = async () => {
-    const response = await fetch(request);
+    const response = await revalidate(request);
     // A server can also hang in the middle of a page.
     await response.clone().arrayBuffer();
     return response;
@@ -167,9 +191,8 @@ const answerFile = async ({ request, clientId, resultingClientId }, file) => {
   if (release && resultingClientId) await note(tab(resultingClientId), release).catch(() => {});
   const own = await stored(release, file);
   if (own) return own;
-  if (!release || !(await stored(await noted(NEWEST), file))) return fetch(request);
-  // The browser's cache may have the file of an earlier release.
-  const answer = fetch(request, { cache: "no-cache" });
+  if (!release || !(await stored(await noted(NEWEST), file))) return revalidate(request);
+  const answer = revalidate(request);
   if (!(await served(answer, FILE_MS))) {
     // The copy is of another release, so it can only replace the whole page. A page that has not
     // started reloads itself when it receives this message (index.html).
@@ -183,14 +206,14 @@ addEventListener("activate", (event) => event.waitUntil(clients.claim()));
 
 addEventListener("message", (message) => {
   const event = /** @type {MessageEvent & WorkerEvent} */ (message);
-  const { release, wantsCopy, extras } = event.data;
+  const { release, wantsCopy } = event.data;
   if (wantsCopy) {
     prefersCopy = true;
     return event.ports[0].postMessage(null);
   }
-  // A page has started (boot.js). Its release is not noted yet if this is the first visit.
+  // A page has started (release.js). Its release is not noted yet if this is the first visit.
   const { id } = /** @type {Client} */ (/** @type {unknown} */ (event.source));
-  event.waitUntil(note(tab(id), release).then(store).then(() => storeExtras(release, extras)).catch(() => {}));
+  event.waitUntil(note(tab(id), release).then(store).catch(() => {}));
 });
 
 addEventListener("fetch", (event) => {

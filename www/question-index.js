@@ -1,20 +1,32 @@
 // Filters the index of the questions. The best matches come first, and empty topics are hidden.
 
-import { search } from "./question-search.js";
+import { keepOffline, whenIdle } from "./release.js";
 
 const input = document.querySelector("input");
 const count = document.querySelector(".filter [role=status]");
 const nothing = /** @type {HTMLElement} */ (document.querySelector(".nothing"));
+const failed = /** @type {HTMLElement} */ (document.querySelector(".failed"));
 const rows = /** @type {HTMLElement[]} */ ([...document.querySelectorAll(".topic li")]);
-const questions = rows.map((row) => ({
-  title: row.querySelector("h3").textContent,
-  keywords: row.dataset.keywords,
-  answer: row.querySelector("p").textContent,
-  text: "",
-}));
 
-const filter = () => {
-  const found = search(questions, input.value);
+/** @type {() => Promise<(query: string) => number[] | undefined>} */
+const loadSearch = async () => {
+  // Without the full texts, the search uses the rest.
+  const loadingTexts = fetch("texts.json").then((it) => it.json()).catch(() => ({}));
+  const [{ searcher }, texts] = await Promise.all([import("./question-search.js"), loadingTexts]);
+  return searcher(
+    rows.map((row) => ({
+      title: row.querySelector("h3").textContent,
+      keywords: row.dataset.keywords,
+      answer: row.querySelector("p").textContent,
+      text: texts[row.dataset.name] ?? "",
+    })),
+  );
+};
+/** The search, which loads when the reader first needs it. @type {ReturnType<typeof loadSearch> | undefined} */
+let loaded;
+
+/** @type {(found: number[] | undefined) => void} */
+const show = (found) => {
   const shown = (found ?? [...rows.keys()]).map((at) => rows[at]);
   const topics = new Set(shown.map((row) => row.closest("section")));
   for (const row of rows) {
@@ -28,17 +40,21 @@ const filter = () => {
   count.textContent = `${found ? `${found.length} of ` : ""}${rows.length} questions`;
 };
 
-// Until the full texts have arrived, or if they fail to, the filter uses the rest.
-const loadTexts = async () => {
-  const texts = await (await fetch("texts.json")).json();
-  for (const [at, row] of rows.entries()) questions[at].text = texts[row.dataset.name] ?? "";
-  if (input.value) filter();
+/** Filters by the field's text. Returns whether it could. @type {() => Promise<boolean>} */
+const filter = async () => {
+  loaded ??= loadSearch();
+  count.ariaBusy = "true";
+  const search = await loaded.catch(() => undefined);
+  count.ariaBusy = null;
+  if (search) show(search(input.value));
+  else failed.hidden = false;
+  return Boolean(search);
 };
 
-input.addEventListener("focus", () => loadTexts().catch(() => {}), { once: true });
+input.addEventListener("focus", filter, { once: true });
 input.addEventListener("input", filter);
-input.addEventListener("keydown", ({ key }) => {
-  if (key === "Enter" && input.value) {
+input.addEventListener("keydown", async ({ key }) => {
+  if (key === "Enter" && input.value && (await filter())) {
     /** @type {HTMLElement} */ (document.querySelector(".topic:not([hidden]) a"))?.click();
   }
 });
@@ -49,3 +65,5 @@ addEventListener("keydown", (event) => {
 });
 // The browser restores the field when the reader comes back.
 addEventListener("pageshow", () => input.value && filter());
+if (input.value) filter();
+whenIdle(keepOffline);

@@ -2,8 +2,7 @@
 // address (web/src/laboratory/figure.rs). The engine loads after the page, and stays hidden until
 // the reader chooses a step.
 
-// Tells the type checker that this is a module, whose names do not clash with globals.
-export {};
+import { keepOffline, release, releaseOf, whenIdle } from "./release.js";
 
 /** @type {(selector: string) => HTMLElement} */
 const find = (selector) => document.querySelector(selector);
@@ -52,10 +51,12 @@ const observe = () => {
 const start = async () => {
   // The frame could only report a missing story in a notice, which is hidden until it is live.
   if (!(await fetch(`${figure.dataset.question}.json`)).ok) throw new Error("there is no story");
-  Object.assign(frame, { src: `../?embed#question=${figure.dataset.question}`, title: "The live cluster", inert: true });
+  const src = `../?embed&release=${release}#question=${figure.dataset.question}`;
+  Object.assign(frame, { src, title: "The live cluster", inert: true });
   find(".screen").insertBefore(frame, status);
   await new Promise((loaded) => frame.addEventListener("load", loaded, { once: true }));
   const inner = frame.contentDocument;
+  if (releaseOf(inner) !== release) throw new Error("the host has another release by now");
   while (!("coracle" in frame.contentWindow)) {
     if (!inner.getElementById("problem").hidden) throw new Error("the laboratory has failed");
     // The button is disabled until frame.js has run, which can be after the frame's `load` event.
@@ -116,7 +117,5 @@ find("#try").addEventListener("click", () => {
 });
 showStep();
 
-addEventListener("load", async () => {
-  await document.fonts.ready;
-  if (!(/** @type {any} */ (navigator).connection?.saveData)) setTimeout(isStarted, 1_000);
-});
+whenIdle(() => setTimeout(isStarted, 1_000));
+whenIdle(keepOffline);

@@ -1,6 +1,7 @@
 // Shows the lesson `?lesson=…` in a learning platform that speaks SCORM 1.2, and tells the platform
 // which part of it is done (docs/embedding.md). The platform's interface is an object `API` in a
 // window around this one, or around the window that opened this one.
+import { keepOffline } from "./release.js";
 
 const find = (place) => {
   for (;;) {
@@ -42,5 +43,4 @@ frame.addEventListener("stepdone", ({ detail }) => {
 });
 addEventListener("pagehide", () => platform?.LMSFinish(""));
 
-// Without this, the checker of types takes the file for no module.
-export {};
+keepOffline();

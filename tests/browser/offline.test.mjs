@@ -12,6 +12,8 @@ const { CORACLE_URL } = process.env;
 const FIREFOX = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0";
 const NEXT = "0123456789abcdef";
 const FAILURES = /ERR_|status of 503/;
+/** The headers of a host without `Cache-Control`, whose files browsers then reuse for a long time. */
+const UNCONTROLLED = { "cache-control": "", "last-modified": "Wed, 01 Jan 2020 00:00:00 GMT" };
 
 /**
  * @typedef {Map<string, { type: string, body: Buffer }>} Release the files by name
@@ -101,7 +103,7 @@ const release = (page) => page.locator("meta[name=coracle-release]").getAttribut
 async function stored(page) {
   const wanted = await release(page);
   const newest = async () => navigator.serviceWorker.controller &&
-    (await caches.match("newest"))?.text();
+    (await caches.match("/site/newest"))?.text();
   await until(`release ${wanted} is stored`, async () => (await page.evaluate(newest)) === wanted);
 }
 
@@ -120,6 +122,14 @@ async function startsNodes(page) {
   const { nodes } = await coracle.state();
   assert.deepEqual(nodes.map(({ condition }) => condition), ["up", "up", "up", "up"]);
   assert.equal((await coracle.exec("put a 1")).stdout, "OK\n");
+}
+
+/** Waits until a question's page has started its cluster. Returns the frame. */
+async function startsFigure(page) {
+  await page.waitForFunction(() => frames[0]?.coracle);
+  const [frame] = page.mainFrame().childFrames();
+  await ready(frame);
+  return frame;
 }
 
 /** Opens a lesson and the program that reads Markdown. Returns whether the lesson is of `NEXT`. */
@@ -237,21 +247,68 @@ test("a release that the host has only in part is not stored", async (t) => {
   assert.equal(await release(page), first);
 });
 
-test("an exercise that was opened once works without the host", async (t) => {
+test("the whole site works without the host after a visit to the questions' index", async (t) => {
   const host = await serve(t);
-  const [folder] = /exercises\/\w+/.exec(host.files.get("exercises.js").body);
-  for (const name of await readdir(`${process.env.CORACLE_PAGE_DIR}/${folder}`)) {
-    host.files.set(`${folder}/${name}`, await download(`${folder}/${name}`));
+  const [directory] = /exercises\/\w+/.exec(host.files.get("exercises.js").body);
+  for (const name of await readdir(`${process.env.CORACLE_PAGE_DIR}/${directory}`)) {
+    host.files.set(`${directory}/${name}`, await download(`${directory}/${name}`));
   }
   const page = await newTab(await browser(t, { serviceWorkers: "allow" }, FAILURES));
-  await page.goto(`${host.address}#lesson=exercises`);
+  await page.goto(`${host.address}questions/index.html`);
   await stored(page);
-  const has = async (file) => Boolean(await caches.match(file));
-  await until("the exercises are stored", () => page.evaluate(has, `${folder}/worker.js`));
   host.close();
-  await page.reload();
+  await page.getByRole("searchbox").fill("split brian");
+  await page.getByRole("searchbox").press("Enter");
+  await page.waitForURL(/split-brain/);
+  await startsFigure(page);
+  await page.goto(`${host.address}#lesson=exercises`);
   await id(page, "exercise-run").click();
   await id(page, "exercise-verdict").getByText("An increment is lost").waitFor();
+  await page.goto(`${host.address}class.html`);
+  await page.getByRole("heading").first().waitFor();
+  assert.ok(await page.locator("#problem").isHidden());
+});
+
+for (const path of ["questions/leases.html", "scorm.html?lesson=keys"]) {
+  test(`the site is stored if ${path} is opened first`, LONG, async (t) => {
+    const host = await serve(t);
+    const page = await newTab(await browser(t, { serviceWorkers: "allow" }, FAILURES));
+    await page.goto(host.address + path);
+    await stored(page);
+    host.close();
+    await page.goto(`${host.address}#laboratory`);
+    await ready(page);
+  });
+}
+
+for (const serviceWorkers of ["allow", "block"]) {
+  test(`a host without Cache-Control mixes no releases; service workers: ${serviceWorkers}`, async (t) => {
+    const host = await serve(t);
+    host.headers = UNCONTROLLED;
+    const page = await newTab(await browser(t, { serviceWorkers }));
+    await page.goto(`${host.address}questions/leases.html`);
+    await startsFigure(page);
+    if (serviceWorkers === "allow") await stored(page);
+    host.files = successor(host.files);
+    await page.goto(`${host.address}questions/split-brain.html`);
+    const frame = await startsFigure(page);
+    assert.deepEqual([await release(page), await release(frame)], [NEXT, NEXT]);
+    assert.match(await frame.evaluate(async () => (await fetch("coracle.js")).text()), /__WBG_/);
+  });
+}
+
+test("a question's frame has the release of its page, although the host has the next", async (t) => {
+  const host = await serve(t);
+  const context = await browser(t, { serviceWorkers: "allow" });
+  const page = await newTab(context);
+  await page.goto(`${host.address}questions/index.html`);
+  await stored(page);
+  // The figure then waits for a click.
+  await context.addInitScript(() => Object.defineProperty(navigator.connection, "saveData", { value: true }));
+  await page.goto(`${host.address}questions/leases.html`);
+  host.files = successor(host.files);
+  await page.locator(".stepper button").first().click();
+  assert.equal(await release(await startsFigure(page)), await release(page));
 });
 
 test("the address of a directory opens its index without the host", async (t) => {

@@ -10,6 +10,7 @@ const SOURCES = new URL("../../www/questions/", import.meta.url);
 const NAMES = (await readdir(new URL("en/", SOURCES))).map((it) => it.replace(/^\d+-|\.md$/g, ""));
 const FIRST_PICTURE_BYTES_MAX = 150_000;
 const PHONE = { width: 360, height: 740 };
+const SMALL_PHONE = { width: 320, height: 568 };
 
 const address = (name) => `${process.env.CORACLE_URL}questions/${name}.html`;
 const overflow = (page) => page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
@@ -32,6 +33,9 @@ test("every question reads without JavaScript on a phone, within its budget", as
   const page = await blankTab(t, { javaScriptEnabled: false, viewport: PHONE });
   const sizes = new Map();
   page.on("response", (it) => sizes.set(it.url(), Number(it.headers()["content-length"])));
+  // Without JavaScript, the browser does not load the scripts.
+  const read = (name) => readFile(new URL(`../${name}.js`, SOURCES));
+  const scripts = Buffer.concat(await Promise.all(["question", "release"].map(read)));
   const descriptions = new Set();
   for (const name of NAMES) {
     await page.goto(address(name), { waitUntil: name === NAMES[0] ? "networkidle" : "load" });
@@ -42,9 +46,7 @@ test("every question reads without JavaScript on a phone, within its budget", as
     assert.ok(await page.locator(".still svg").isVisible(), name);
     assert.equal(await page.locator(".captions li:visible").count(), await page.locator(".stepper button").count());
     assert.equal(await overflow(page), 0, name);
-    // Without JavaScript, the browser does not load the script.
-    const script = await readFile(new URL("../question.js", SOURCES));
-    const bytes = [...sizes.values()].reduce((sum, size) => sum + size, script.length);
+    const bytes = [...sizes.values()].reduce((sum, size) => sum + size, scripts.length);
     assert.ok(bytes < FIRST_PICTURE_BYTES_MAX, `${name}: ${bytes} bytes`);
     sizes.delete(address(name));
   }
@@ -73,8 +75,16 @@ test("the front page links to the index, which finds questions by a student's wo
     "adding a new server": "membership-changes",
     "whats a term?": "leader-election",
     "client sends same request twice": "leader-crash",
+    concensus: "what-is-raft",
+    linearisability: "linearizable-vs-serializable",
+    "how do I add a server to the cluster": "membership-changes",
+    qourum: "quorum-loss",
+    "netwrok partiton": "split-brain",
+    zookeper: "etcd-vs-zookeeper-vs-consul",
+    snaps: "snapshots",
   })) {
     await page.getByRole("searchbox").fill(words);
+    await page.locator(".filter [aria-busy]").waitFor({ state: "detached" });
     assert.equal(await first.getAttribute("data-name"), name, words);
   }
   await page.getByRole("searchbox").fill("xylophone");
@@ -168,6 +178,74 @@ test("a figure starts although its frame's script is late, and fits a phone", as
   await play(page, 1);
   const { y, height } = await page.locator("figure").boundingBox();
   assert.ok(y > -1 && y + height < PHONE.height + 1, `${height} px from ${y}`);
+});
+
+/// What a reader misses in a live figure: parts outside the window or the frame, and overlaps.
+const layoutFaults = (page) =>
+  page.evaluate(() => {
+    const faults = [];
+    const check = (view, selectors) => {
+      const parts = selectors.flatMap((it) => [...view.document.querySelectorAll(it)].map((part) => [it, part]));
+      const boxes = parts.map(([name, part]) => [name, part.getBoundingClientRect()]).filter(([, it]) => it.height > 1);
+      for (const [at, [name, box]] of boxes.entries()) {
+        const margins = [box.top, box.left, view.innerHeight - box.bottom, view.innerWidth - box.right];
+        if (Math.min(...margins) < -1) faults.push(`${name} is cut off`);
+        for (const [other, it] of boxes.slice(at + 1)) {
+          const width = Math.min(box.right, it.right) - Math.max(box.left, it.left);
+          const height = Math.min(box.bottom, it.bottom) - Math.max(box.top, it.top);
+          if (Math.min(width, height) > 1) faults.push(`${name} overlaps ${other}`);
+        }
+      }
+    };
+    check(window, ["iframe", ".stepper", ".captions [aria-current]", ".actions button"]);
+    check(frames[0], [".stage", ".view", "#figure"]);
+    const logs = frames[0].document.querySelector(".view .log-area");
+    if (logs && logs.scrollHeight > logs.clientHeight + 1) faults.push("the log table is cut off");
+    return faults;
+  });
+
+/// Presses Next through all steps of a question, and then Back, and checks the layout at each.
+async function stepThrough(page, name) {
+  await page.goto(address(name));
+  await play(page, 1);
+  const presses = (await page.locator(".stepper button").count()) - 1;
+  for (const button of [...Array(presses).fill("#next"), ...Array(presses).fill("#back")]) {
+    await page.locator(button).click();
+    await stopped(page);
+    await page.evaluate(() => frames[0].coracle.settled());
+    const step = await page.locator(".stepper [aria-current]").textContent();
+    assert.deepEqual(await layoutFaults(page), [], `${name}, step ${step}`);
+  }
+}
+
+test("a small phone shows the figure with its caption after every Next and Back", async (t) => {
+  const page = await blankTab(t, { realTime: true, viewport: SMALL_PHONE });
+  await stepThrough(page, "split-brain");
+  await page.setViewportSize({ width: 375, height: 553 });
+  await page.locator("#next").click();
+  await stopped(page);
+  assert.deepEqual(await layoutFaults(page), []);
+});
+
+test("a small phone shows every figure with its caption", LONG, async (t) => {
+  const page = await blankTab(t, { realTime: true, viewport: SMALL_PHONE });
+  for (const name of NAMES) await stepThrough(page, name);
+});
+
+test("a step does not draw the 110 writes of its setup", async (t) => {
+  const page = await blankTab(t, { realTime: true });
+  await page.goto(address("log-repair"));
+  await page.waitForFunction(() => frames[0]?.coracle);
+  await page.evaluate(() => {
+    const { document } = frames[0];
+    window.drawn = new Set();
+    const note = () => drawn.add(document.querySelector(".logs thead")?.textContent);
+    new MutationObserver(note).observe(document.body, { subtree: true, childList: true, characterData: true });
+  });
+  await play(page, 3);
+  const heads = await page.evaluate(() => [...drawn]);
+  assert.match(heads.at(-1), /113/);
+  assert.ok(heads.length < 10, `the log table has had these indexes: ${heads.join("; ")}`);
 });
 
 test("a figure that cannot start says so, and lists all its steps", async (t) => {

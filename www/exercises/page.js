@@ -2,9 +2,6 @@
 export { draw } from "./diagram.js";
 export { edit } from "./editor.js";
 
-/** The files that xtask/src/exercises.rs builds. */
-const FILES = ["page.js", "style.css", "worker.js", "search.js", "guest.js", "checker.js",
-  "checker.wasm", "interpreter.wasm"];
 const LOAD_MS = 300_000;
 /** A run usually takes a fraction of a second. Slow built-in functions escape the count of steps,
  * so a worker is ended after this many seconds in one run. */
@@ -23,13 +20,6 @@ async function download(file) {
 /** @type {(file: string) => Promise<WebAssembly.Module>} */
 const compile = async (file) => WebAssembly.compile(await (await download(file)).arrayBuffer());
 
-/** Asks ../offline.js to add the files to the copy of this release. */
-async function keepOffline() {
-  const { content: release } = document.querySelector("meta[name=coracle-release]");
-  const { active } = await navigator.serviceWorker.ready;
-  active.postMessage({ release, extras: FILES.map(addressOf) });
-}
-
 /** @type {() => Promise<import("./search.js").Programs>} */
 async function loadPrograms() {
   const [checker, interpreter, guest] = await Promise.all([
@@ -37,7 +27,6 @@ async function loadPrograms() {
     compile("interpreter.wasm"),
     download("guest.js").then((response) => response.text()),
   ]);
-  keepOffline().catch(() => {});
   return { checker, interpreter, guest };
 }
 

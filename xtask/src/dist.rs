@@ -34,8 +34,8 @@ use crate::package::{package, smoke_test};
 use crate::run::{Steps, capture, cargo, run, run_with_timeout};
 use crate::wasm::Build;
 use crate::{
-    containers, edge, exercises, fonts, license_expression, manual, package_docs, paths, pgo,
-    setup, wheel, www,
+    containers, edge, exercises, license_expression, manual, package_docs, paths, pgo, setup,
+    vendor, wheel, www,
 };
 
 /// Target triples without the architecture.
@@ -196,7 +196,7 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
         steps.step("containers", "the image and the Helm chart", || containers::pack(dist))?;
     let wheel = steps.step("wheel", "the binary and the pytest plugin", || {
         let crates = license_expression::of_crates(&binary_crates(&format!("{ARCH}-{target}")))?;
-        let licenses = [crates, fonts::licenses()?, exercises::licenses()?].concat();
+        let licenses = [crates, vendor::licenses()?, exercises::licenses()?].concat();
         wheel::pack(&dist.join("root/usr/local/bin/coracle"), &[notices], &licenses, dist)
     })?;
     if options.try_out {

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::files::files_below;
 use crate::offline::hash;
@@ -29,6 +29,22 @@ const SOURCES: [&str; 6] = [
 ];
 /// The script that `web/src/exercise/bindings.rs` loads.
 const LOADER: &str = "exercises.js";
+/// The list of the paths of [`BUILT_FILES`], which `www/offline.js` stores with the release.
+const LIST: &str = "extras.json";
+/// The files in the directory. The list is written before they are built.
+const BUILT_FILES: [&str; 11] = [
+    package_docs::NOTICES,
+    "checker.js",
+    "checker.wasm",
+    "class.js",
+    "class.wasm",
+    "guest.js",
+    "interpreter.wasm",
+    "page.js",
+    "search.js",
+    "style.css",
+    "worker.js",
+];
 /// The file in which [`write_loader`] stores the hash for [`files`].
 const VERSION_FILE: &str = "exercises.version";
 const INTERPRETER: &str = "@jitl/quickjs-wasmfile-release-sync/dist/emscripten-module.wasm";
@@ -41,11 +57,12 @@ const ENTRY_POINTS: [&str; 5] = [
     "guest=guest/main.js",
 ];
 
-/// Writes the script that loads the exercises. Returns it with its path in the site.
+/// Writes the script that loads the exercises, and the list of their files. Returns each with its
+/// path in the site.
 pub(crate) fn write_loader(
     laboratory: &[(PathBuf, PathBuf)],
     work: &Path,
-) -> Result<(PathBuf, PathBuf)> {
+) -> Result<[(PathBuf, PathBuf); 2]> {
     let mut inputs: Vec<_> = laboratory.iter().map(|(from, _)| from.clone()).collect();
     inputs.push(paths::root().join("Cargo.lock"));
     for directory in SOURCES.map(|directory| paths::root().join(directory)) {
@@ -60,8 +77,10 @@ pub(crate) fn write_loader(
     let script = format!("export default () => import(\"./{DIRECTORY}/{version}/page.js\");\n");
     let export = format!("export const folder = \"./{DIRECTORY}/{version}/\";\n");
     fs::write(work.join(LOADER), script + &export)?;
+    let list = BUILT_FILES.map(|name| format!("{DIRECTORY}/{version}/{name}"));
+    fs::write(work.join(LIST), serde_json::to_string(&list)?)?;
     fs::write(work.join(VERSION_FILE), version)?;
-    Ok((work.join(LOADER), LOADER.into()))
+    Ok([LOADER, LIST].map(|name| (work.join(name), name.into())))
 }
 
 /// Builds the files that the latest loader refers to, and returns each with its path in the site.
@@ -80,8 +99,11 @@ pub(crate) fn files(
     fs::copy(modules.join(INTERPRETER), built.join("interpreter.wasm"))?;
     fs::write(built.join(package_docs::NOTICES), notices(&modules)?)?;
     let directory = Path::new(DIRECTORY).join(fs::read_to_string(work.join(VERSION_FILE))?);
-    let bundled = files_below(&built)?.into_iter();
-    Ok(bundled.chain(programs).map(|(from, name)| (from, directory.join(name))).collect())
+    let files = [files_below(&built)?, programs].concat();
+    let mut names: Vec<_> = files.iter().map(|(_, name)| name.display().to_string()).collect();
+    names.sort();
+    ensure!(names == BUILT_FILES, "`BUILT_FILES` must be {names:?}");
+    Ok(files.into_iter().map(|(from, name)| (from, directory.join(name))).collect())
 }
 
 /// The SPDX expression of each bundled library.

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{paths, setup};
+use crate::{paths, setup, vendor};
 
 /// Each check's name and its `tsc` project (a file or directory) of scripts with JSDoc types.
 const TSC_PROJECTS: [(&str, &str); 4] = [
@@ -18,6 +18,8 @@ const TSC_PROJECTS: [(&str, &str); 4] = [
 /// `ruff.toml`), with their names.
 pub(crate) fn checks() -> Result<Vec<(&'static str, Command)>> {
     let checkers = setup::script_checkers()?;
+    // The search's libraries bring their own types.
+    vendor::files()?;
     let check = |name, program, arguments: [&str; 2]| {
         let mut command = Command::new(program);
         command.current_dir(paths::root()).args(arguments);

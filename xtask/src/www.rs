@@ -16,7 +16,7 @@ use crate::build::bindgen;
 use crate::files::{copy_all, files_below, remove_dir};
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{exercises, file_server, fonts, lessons, offline, paths, setup, styles, wasm};
+use crate::{exercises, file_server, lessons, offline, paths, setup, styles, vendor, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
@@ -135,7 +135,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     })?;
     publish(
         &[
-            laboratory_files(build, &compiled, fonts::files()?)?,
+            laboratory_files(build, &compiled, vendor::files()?)?,
             console_files(build, &compiled)?,
             exercise_files(build, &compiled)?,
         ]
@@ -152,7 +152,7 @@ pub(crate) fn compile_laboratory() -> Result<PathBuf> {
 pub(crate) fn publish_laboratory(compiled: &Path) -> Result<PathBuf> {
     // Another demo may be serving its console from this directory, so no file is removed.
     let dist = paths::root().join("www").join(DIST);
-    copy_all(&laboratory_files(Build::Quick, compiled, fonts::files_if_available())?, &dist)?;
+    copy_all(&laboratory_files(Build::Quick, compiled, vendor::files_if_available())?, &dist)?;
     Ok(dist)
 }
 
@@ -199,7 +199,7 @@ fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
 fn laboratory_files(
     build: Build,
     compiled: &Path,
-    fonts: Vec<(PathBuf, PathBuf)>,
+    vendored: Vec<(PathBuf, PathBuf)>,
 ) -> Result<Vec<(PathBuf, PathBuf)>> {
     let work = work_dir(build)?;
     let mut files = static_files()?;
@@ -208,10 +208,10 @@ fn laboratory_files(
     });
     files.retain(|(_, site_path)| !site_path.starts_with(lessons::QUESTIONS));
     styles::bundle(&mut files, &work)?;
-    files.extend(fonts);
+    files.extend(vendored);
     files.extend(LABORATORY.files(build, compiled)?);
     files.extend(lessons::files(compiled, &work)?);
-    files.push(exercises::write_loader(&files, &work)?);
+    files.extend(exercises::write_loader(&files, &work)?);
     offline::stamp_release(files, &work)
 }
 

@@ -74,6 +74,15 @@ declare module "*/console.js" {
 
 declare module "*/lessons.js";
 
+/** The libraries that xtask/src/vendor.rs copies. */
+declare module "*/vendor/minisearch.js" {
+  export { default } from "minisearch";
+}
+
+declare module "*/vendor/stemmer.js" {
+  export { stemmer } from "stemmer";
+}
+
 /** The result of `coracle.diagram()` (docs/laboratory-api.md), and that of `coracle.clients()`. */
 interface Run {
   time_ms: number;

@@ -22,9 +22,8 @@ pub(crate) const EARLIER_EVENT: &str = "Earlier event";
 pub(crate) const LATER_EVENT: &str = "Later";
 pub(crate) const NOT_CHECKED: &str =
     "This check does not run code. Open the exercise, and test its starter code and your solution.";
-pub(crate) const LOAD_FAILED: &str = "The editor and the checker could not be loaded. They need a \
-                                     network connection the first time, and the demo builds them \
-                                     last. Reload the page to try again.";
+pub(crate) const LOAD_FAILED: &str = "The editor and the checker could not be loaded. Check your \
+                                     connection, or wait a moment, and reload the page.";
 pub(crate) const TIMED_OUT: &str =
     "The code was stopped because one run took too long. Look for an infinite loop.";
 
