@@ -136,7 +136,7 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
   await storesIn(other, "browser");
   await other.close();
   await page.getByRole("link", { name: "Course", exact: true }).click();
-  await Promise.all([page.waitForEvent("load"), page.getByRole("link", { name: "Experiment" }).click()]);
+  await page.getByRole("link", { name: "Experiment" }).click();
   await storesIn(page, "browser");
   assert.equal(await id(page, "lesson").count(), 0);
 });

@@ -4,7 +4,7 @@ import { choose, openEvents, showView } from "./controls.mjs";
 import { assert, lab, ready, violations } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { openSite, visitor } from "./tabs.mjs";
-import { advance, comes, eventually, sees, settled } from "./time.mjs";
+import { advance, comes, sees, settled } from "./time.mjs";
 import { id, node, numbersBut, press, shown, succeeds } from "./visitor.mjs";
 
 const viewport = { width: 1280, height: 720 };
@@ -167,7 +167,7 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   assert.equal(await overflow(phone), 0);
 });
 
-test("a link shows the moment in another browser, and the Back button returns to it", async (t) => {
+test("a link shows the moment in another browser, whose Back button returns to its own cluster", async (t) => {
   const { page } = await visitor(t, { isNewTab: true });
   const coracle = lab(page);
   await coracle.start({ storage: "memory", seed: "9" });
@@ -191,13 +191,14 @@ test("a link shows the moment in another browser, and the Back button returns to
     assert.equal(await lab(at).trace_hash(), hash);
     await sees(id(at, "run").getByText("put /a 1").first(), "attached");
   };
+  // The tab has created this address itself, and keeps its cluster. A pasted link replays the run.
+  const later = await coracle.trace_hash();
   await page.goBack();
-  await isThere(page);
-  // The page has created this address itself. After a reload, it continues with the visitor's own
-  // cluster.
-  await page.reload();
   await ready(page);
-  await eventually(page, "time passes", ({ paused }) => !paused);
+  assert.deepEqual([page.url(), await coracle.trace_hash()], [link, later]);
+  await page.goForward();
+  await page.goto(link);
+  await isThere(page);
 
   const other = await openSite(t, "", { viewport: { width: 360, height: 640 } });
   await lab(other).pause();
@@ -206,7 +207,7 @@ test("a link shows the moment in another browser, and the Back button returns to
   await isThere(other);
   assert.deepEqual(await violations(other), []);
   // Without the link, the page returns to the visitor's own cluster.
-  await Promise.all([other.waitForEvent("load"), other.goBack()]);
+  await other.goBack();
   await ready(other);
   await lab(other).until({ keys: { key: "/mine", count: 1 } });
 

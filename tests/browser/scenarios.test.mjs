@@ -71,7 +71,7 @@ test("every scenario stops where it is explained, and says the same as natively"
   }
   assert.deepEqual(await violations(page), []);
   // The visitor's own cluster comes back.
-  await Promise.all([page.waitForEvent("load"), id(page, "guide-close").click()]);
+  await id(page, "guide-close").click();
   await storesIn(page, "browser");
 });
 
