@@ -18,9 +18,11 @@ const { title, steps } = await (await fetch(`lessons/en/${lesson}.json`)).json()
 platform?.LMSInitialize("");
 // What was done in earlier visits.
 const done = new Set(platform?.LMSGetValue("cmi.suspend_data").split(" ").filter(Boolean));
-// Steps without a goal or an exercise are only read, and do not count.
+// Only steps with a goal or an exercise count. A lesson without any is complete at its last step.
 const tasks = steps.filter(({ task }) => task.goals.length > 0 || task.exercise);
-const next = (done.size > 0 && tasks.find(({ id }) => !done.has(id))) || steps[0];
+const required = tasks.length > 0 ? tasks : steps.slice(-1);
+const lastRead = tasks.length === 0 && steps.findLast(({ id }) => done.has(id));
+const next = lastRead || (done.size > 0 && tasks.find(({ id }) => !done.has(id))) || steps[0];
 
 const frame = document.createElement("iframe");
 frame.title = title;
@@ -29,15 +31,25 @@ document.body.append(frame);
 window.laboratory(frame);
 
 const report = () => {
-  const count = tasks.filter(({ id }) => done.has(id)).length;
-  const share = count === tasks.length ? 1 : count / tasks.length;
+  const count = required.filter(({ id }) => done.has(id)).length;
+  const isComplete = count === required.length;
   platform?.LMSSetValue("cmi.suspend_data", [...done].join(" "));
-  platform?.LMSSetValue("cmi.core.score.raw", String(Math.round(100 * share)));
-  platform?.LMSSetValue("cmi.core.lesson_status", share === 1 ? "completed" : "incomplete");
+  // Reading a completed lesson again must not withdraw its mark.
+  if (isComplete || platform?.LMSGetValue("cmi.core.lesson_status") !== "completed") {
+    platform?.LMSSetValue("cmi.core.lesson_status", isComplete ? "completed" : "incomplete");
+    if (count > 0) {
+      platform?.LMSSetValue("cmi.core.score.raw", String(Math.round((100 * count) / required.length)));
+    }
+  }
+  // Without "suspend", a platform may discard `suspend_data` when the learner leaves.
+  platform?.LMSSetValue("cmi.core.exit", isComplete ? "" : "suspend");
   platform?.LMSCommit("");
 };
-if (tasks.length === 0) report();
+// Report at once: a platform treats a lesson that exits without a status as completed.
+report();
 frame.addEventListener("stepdone", ({ detail }) => {
+  // A link can lead the frame to another lesson, which may use the same step IDs.
+  if (detail.lesson !== lesson) return;
   done.add(detail.step);
   report();
 });

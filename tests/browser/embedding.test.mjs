@@ -142,11 +142,12 @@ test("a learning platform hears how much of a lesson is done", async (t) => {
   assert.match(manifest, /parameters="\?lesson=keys"/);
   await page.goto(`${CORACLE_URL}platform`);
   await learn(page.frameLocator("iframe").frameLocator("iframe"));
-  await page.waitForFunction(() => window.values["cmi.core.lesson_status"]);
+  await page.waitForFunction(() => window.values["cmi.core.score.raw"]);
   assert.deepEqual(await page.evaluate(() => window.values), {
     "cmi.suspend_data": "first-key",
     "cmi.core.score.raw": "25",
     "cmi.core.lesson_status": "incomplete",
+    "cmi.core.exit": "suspend",
   });
 });
 
@@ -158,14 +159,19 @@ test("a learning platform gets a score only for exercises that have passed", asy
   const lesson = page.frameLocator("iframe").frameLocator("iframe");
   await lesson.locator(css.START_EMBED).click();
   await lesson.getByRole("textbox", { name: "Your code" }).press("Control+a");
-  assert.deepEqual(await page.evaluate(() => window.values), { "cmi.suspend_data": "" });
+  assert.deepEqual(await page.evaluate(() => window.values), {
+    "cmi.suspend_data": "",
+    "cmi.core.lesson_status": "incomplete",
+    "cmi.core.exit": "suspend",
+  });
   const [{ code }] = await solutions("counter", "right");
   await page.keyboard.insertText(code);
   await page.keyboard.press("Control+Enter");
-  await page.waitForFunction(() => window.values["cmi.core.lesson_status"]);
+  await page.waitForFunction(() => window.values["cmi.core.score.raw"]);
   assert.deepEqual(await page.evaluate(() => window.values), {
     "cmi.suspend_data": "counter",
     "cmi.core.score.raw": "13",
     "cmi.core.lesson_status": "incomplete",
+    "cmi.core.exit": "suspend",
   });
 });

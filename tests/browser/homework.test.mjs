@@ -232,6 +232,7 @@ test("thirty files of homework give the right table", async (t) => {
   await teacher.getByText("Ada Lovelace: 5 of 5 solved").waitFor();
   assert.equal(await saved(teacher, "Save the file to hand in"), file);
   await teacher.getByRole("link", { name: "For the teacher" }).click();
+  await button(teacher, "Remove all files").click();
   assert.equal(await teacher.getByLabel("Link for students").inputValue(), link);
   await teacher.goto(link.slice(0, -15));
   await teacher.getByText("This link is incomplete").waitFor();
@@ -405,7 +406,7 @@ test("failed attempts reach the teacher, and a shown solution earns no credit", 
   await page.getByText("No files yet.").waitFor();
   await drop(page, { "bob.json": file });
   await page.getByText("1 file, graded in this browser.").waitFor();
-  assert.deepEqual(await marks(page), { Bob: "xx-" });
+  assert.deepEqual(await marks(page), { Bob: "xxx" });
   assert.match(await row(page, "Bob").innerText(), /Crashed node \d\.\sMissed: Crash the leader.*Played/s);
   await row(page, "Bob").locator("button").first().press("Enter");
   assert.match(await page.getByRole("dialog").innerText(), /Predicted: “Never.*\(wrong\)/);

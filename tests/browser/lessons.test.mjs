@@ -78,7 +78,6 @@ test("a lesson from a file is shown, or what is wrong with it", async (t) => {
     });
   await choose(source.replace("#| goal:", "#| gaol:"));
   await id(page, "lesson-trouble").getByText(/\d+: there is no option `gaol`/).waitFor();
-  await id(page, "lesson-trouble").getByRole("link").click();
   await choose(source.replace("etcd is a small", "<img src=x onerror=alert(1)> is a small"));
   await id(page, "lesson").getByText("<img src=x onerror=alert(1)>").waitFor();
 });
@@ -99,8 +98,11 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
       await id(page, "ending").getByRole("link", { name: "All lessons" }).click();
     },
     async () => {
+      // Another tab does not have the file.
+      await page.evaluate(() => sessionStorage.clear());
       await page.reload();
-      await id(page, "notice").getByText("The lesson file is not in this link").waitFor();
+      await id(page, "lesson-trouble").getByText("The lesson file is not in this link").waitFor();
+      await page.getByRole("link", { name: "All lessons" }).click();
     },
   ];
   for (const leave of ways) {

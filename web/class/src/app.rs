@@ -7,6 +7,7 @@ use coracle_web::strings::{homework as strings, node_quiz};
 use coracle_web::widgets::logo;
 use yew::prelude::*;
 
+use crate::gradebook::use_gradebook;
 use crate::quiz::{Quiz, parse_round};
 use crate::sheet::TaskSheet;
 use crate::teacher::Teacher;
@@ -20,6 +21,7 @@ pub(crate) const QUIZ_FRAGMENT: &str = "#node";
 
 #[component]
 pub(crate) fn App() -> Html {
+    let gradebook = use_gradebook();
     let update = use_force_update();
     use_effect_with((), |()| {
         let listener = url::on_fragment_change(move || update.force_update());
@@ -32,7 +34,7 @@ pub(crate) fn App() -> Html {
     let content = match (view, Homework::from_link(&fragment)) {
         (QUIZ_FRAGMENT, _) => sheet(html! { <Quiz round={parse_round(&fragment)} /> }),
         (ASSIGN_FRAGMENT | GRADE_FRAGMENT, _) => {
-            html! { <Teacher is_grading={view == GRADE_FRAGMENT} /> }
+            html! { <Teacher is_grading={view == GRADE_FRAGMENT} {gradebook} /> }
         }
         (_, Ok(homework)) => sheet(html! { <TaskSheet key={&*fragment} {homework} /> }),
         (_, Err(link)) => sheet(html! { <p role="alert">{ strings::bad_link(link) }</p> }),

@@ -97,10 +97,13 @@ async fn check_answer(task: &Task, check: &AnswerCheck) -> Result<ReplayOutcome,
         .into())
 }
 
-/// Checks the next permitted answer, then re-renders the component.
+/// Checks the next permitted answer, adds it to `outcomes`, and re-renders the component.
 #[hook]
-pub(crate) fn use_checks(table: &Table, permit: &CheckScope) -> CheckProgress {
-    let outcomes = use_mut_ref(Outcomes::new);
+pub(crate) fn use_checks(
+    table: &Table,
+    permit: &CheckScope,
+    outcomes: Rc<RefCell<Outcomes>>,
+) -> CheckProgress {
     let update = use_force_update();
     let is_permitted = |(_, check): &(&Task, &AnswerCheck)| match permit {
         CheckScope::Nothing => false,

@@ -6,102 +6,29 @@ use std::rc::Rc;
 
 use coracle_lessons::homework::csv;
 use coracle_lessons::homework::link::Homework;
-use coracle_lessons::homework::table::{Remark, SubmittedFile, Table};
+use coracle_lessons::homework::table::{Remark, Table};
 use coracle_web::dom::{self, url};
 use coracle_web::icon::{Icon, icon};
 use coracle_web::strings::{grading as strings, homework};
 use yew::prelude::*;
 
 use crate::app::GRADE_FRAGMENT;
-use crate::archive::ENTRIES_MAX;
 use crate::checks::{CheckProgress, CheckScope, TaskList, use_checks, use_columns};
-use crate::inputs::{ChosenFiles, FILES_MAX, SkippedFile, TextForm, file_button, on_drop};
-use crate::marks::{self, SelectedCell};
-use crate::teacher;
+use crate::gradebook::{Gradebook, GradingAction, use_saving};
+use crate::inputs::{SkippedFile, TextForm, file_button, on_drop};
+use crate::{marks, teacher};
 
 const STATUS_ID: &str = "grade-status";
-
-#[derive(Clone)]
-struct GradingState {
-    files: Rc<Vec<SubmittedFile>>,
-    skipped_files: Rc<Vec<SkippedFile>>,
-    scope: CheckScope,
-    selected: Option<SelectedCell>,
-    errors: Vec<String>,
-}
-
-#[derive(Clone)]
-enum GradingAction {
-    AddFiles(ChosenFiles),
-    Clear,
-    SetScope(CheckScope),
-    Select(Option<SelectedCell>),
-    SetError(Option<&'static str>),
-}
-
-impl GradingState {
-    fn new() -> GradingState {
-        GradingState {
-            files: Rc::default(),
-            skipped_files: Rc::default(),
-            scope: CheckScope::Replays,
-            selected: None,
-            errors: Vec::new(),
-        }
-    }
-
-    fn add_files(&mut self, more: ChosenFiles) {
-        let files = Rc::make_mut(&mut self.files);
-        for file in more.files {
-            if !files.contains(&file) {
-                files.push(file);
-            }
-        }
-        self.errors = more.errors;
-        self.errors.extend((files.len() > FILES_MAX).then(|| strings::too_many_files(FILES_MAX)));
-        files.truncate(FILES_MAX);
-        let skipped = Rc::make_mut(&mut self.skipped_files);
-        skipped.extend(more.skipped);
-        skipped.sort_by(|one, other| one.path.cmp(&other.path));
-        skipped.dedup();
-        skipped.truncate(ENTRIES_MAX);
-        self.selected = None;
-    }
-
-    /// The tasks (lesson steps) that the submitted progress files name.
-    fn task_list(&self) -> TaskList {
-        let read = self.files.iter().flat_map(|file| &file.content);
-        let tasks = read.filter(|it| it.homework.is_none()).flat_map(|it| it.tasks.keys());
-        TaskList::FromFiles(tasks.cloned().collect())
-    }
-}
-
-impl Reducible for GradingState {
-    type Action = GradingAction;
-
-    fn reduce(self: Rc<Self>, change: GradingAction) -> Rc<Self> {
-        let mut class = Rc::unwrap_or_clone(self);
-        match change {
-            GradingAction::AddFiles(files) => class.add_files(files),
-            GradingAction::Clear => class = GradingState::new(),
-            GradingAction::SetScope(scope) => class.scope = scope,
-            GradingAction::Select(selected) => class.selected = selected,
-            GradingAction::SetError(problem) => {
-                class.errors = Vec::from_iter(problem.map(String::from))
-            }
-        }
-        class.into()
-    }
-}
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) homework: Option<Homework>,
+    pub(crate) gradebook: UseReducerHandle<Gradebook>,
 }
 
 #[component]
 pub(crate) fn Grade(props: &Props) -> Html {
-    let class = use_reducer(GradingState::new);
+    let class = &props.gradebook;
     let dispatcher = class.dispatcher();
     let change = Callback::from(move |change| dispatcher.dispatch(change));
     let add = change.reform(GradingAction::AddFiles);
@@ -123,7 +50,8 @@ pub(crate) fn Grade(props: &Props) -> Html {
             Table::new(assignment.as_ref(), columns, files, &dom::release_hash())
         },
     );
-    let checks = use_checks(&table, &class.scope);
+    let checks = use_checks(&table, &class.scope, class.outcomes.clone());
+    let is_kept = use_saving(class, checks.is_running);
     let outcomes = checks.outcomes.borrow();
     let status =
         strings::status(&table, table.pending_checks(&outcomes).count(), checks.is_running);
@@ -149,6 +77,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
             { link_form(assignment, &table, &change) }
             <>{ for class.errors.iter().map(|it| html! { <p role="alert">{ it }</p> }) }</>
             if has_files {
+                if !is_kept { <p role="alert">{ strings::NOT_KEPT }</p> }
                 { check_buttons(&table, &checks, &change) }
                 { marks::table(&table, &outcomes, &select) }
                 <p><button onclick={clear}>{ strings::CLEAR }</button></p>

@@ -9,6 +9,7 @@ use coracle_web::class;
 use coracle_web::dom::{self, Listener};
 use coracle_web::strings::grading;
 use js_sys::{Reflect, Uint8Array};
+use serde::{Deserialize, Serialize};
 use wasm_bindgen::JsCast;
 use wasm_bindgen_futures::{JsFuture, spawn_local};
 use web_sys::{FileList, HtmlInputElement};
@@ -54,7 +55,7 @@ pub(crate) struct ChosenFiles {
 }
 
 /// A file in a ZIP that is left out of the grading table.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SkippedFile {
     pub(crate) path: String,
     pub(crate) reason: SkipReason,

@@ -8,6 +8,7 @@
 //! | [`task_picker`] | lets a teacher choose tasks |
 //! | [`sheet`] | a student's task list and submission |
 //! | [`grade`], [`marks`] | the teacher's grading controls; the grading table |
+//! | [`gradebook`] | the submitted files and their results, which the tab keeps |
 //! | [`checks`] | loads tasks, and checks answers one at a time |
 //! | [`quiz`], [`quiz_diagram`] | "You are the node"; its picture |
 //! | [`jobs`] | runs nodes in a worker |
@@ -18,6 +19,7 @@ mod app;
 mod archive;
 mod checks;
 mod grade;
+mod gradebook;
 mod inputs;
 mod jobs;
 mod marks;

@@ -11,7 +11,7 @@ use yew::prelude::*;
 
 use crate::sheet::file_name;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) struct SelectedCell {
     row: usize,
     column: usize,

@@ -6,7 +6,7 @@ use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::table::{Cell, Column, Grade, Outcomes, SubmittedFile, Table};
 use coracle_lessons::homework::{sanitize_name, split_step_key};
 use coracle_web::class;
-use coracle_web::dom::{self, Listener};
+use coracle_web::dom;
 use coracle_web::strings::{grading, homework as strings};
 use yew::prelude::*;
 
@@ -85,26 +85,25 @@ fn restore_work(homework: &Homework, file: SubmittedFile) -> Result<String, &'st
     for (step_key, work) in
         saved.tasks.iter().filter(|(step_key, _)| homework.tasks.contains(step_key))
     {
-        let is_solved = class::stored_work(student, step_key).is_some_and(|own| own.solved);
+        let own = class::stored_work(student, step_key).unwrap_or_else(TaskWork::unstarted);
         let draft = class::code_key(student, step_key);
         let code = work.code().filter(|code| match class::stored_code(&draft) {
             // Ask for confirmation, because only the student knows which of the two drafts is
             // newer.
-            Some(own) => {
-                !is_solved && own != *code && confirm(&strings::replace_code_prompt(step_key))
+            Some(own_code) => {
+                !own.solved
+                    && own_code != *code
+                    && dom::confirm(&strings::replace_code_prompt(step_key))
             }
             None => true,
         });
-        let is_stored = is_solved || class::store_work(student, step_key, work);
+        let is_kept = own.solved || own.is_attempted() && !work.is_attempted();
+        let is_stored = is_kept || class::store_work(student, step_key, work);
         if !is_stored || code.is_some_and(|code| !class::store_code(&draft, code)) {
             return Err(strings::NOT_STORED);
         }
     }
     Ok(saved.name)
-}
-
-fn confirm(question: &str) -> bool {
-    dom::window().confirm_with_message(question).unwrap_or(false)
 }
 
 /// Builds a submission from the stored work. An exercise that has not passed is submitted with its
@@ -140,17 +139,15 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     // button.
     let update = use_force_update();
     use_effect_with((), move |()| {
-        let listeners = ["storage", "pageshow"].map(|event| {
-            let update = update.clone();
-            Listener::new(dom::window().into(), event, move |_| update.force_update())
-        });
+        let listeners = dom::on_storage_change(move || update.force_update());
         move || drop(listeners)
     });
     let columns = use_columns(TaskList::FromLink(homework.tasks.clone())).unwrap_or_default();
     let work = build_submission(homework, name);
     let own = [SubmittedFile { name: String::new(), content: Ok(work.clone()) }];
     let table = Table::new(Some(homework), columns.to_vec(), &own, &dom::release_hash());
-    let checks = use_checks(&table, &CheckScope::Replays);
+    let outcomes = use_mut_ref(Outcomes::new);
+    let checks = use_checks(&table, &CheckScope::Replays, outcomes);
     if columns.is_empty() {
         return html! { <p role="status">{ strings::LOADING }</p> };
     }
@@ -210,7 +207,7 @@ fn task_item(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes
         Grade::Checked => strings::SOLVED,
         Grade::Claimed => strings::CHECKING,
         Grade::NotDone => strings::STATUS_TO_DO,
-        Grade::Failed if cell.work.is_failed_attempt() => strings::UNFINISHED,
+        Grade::Failed if !cell.work.solved => strings::UNFINISHED,
         Grade::Failed | Grade::NotCheckable => strings::STATUS_REDO,
     };
     html! {

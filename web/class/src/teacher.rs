@@ -7,17 +7,19 @@ use yew::prelude::*;
 
 use crate::app::{ASSIGN_FRAGMENT, GRADE_FRAGMENT};
 use crate::grade::Grade;
+use crate::gradebook::Gradebook;
 use crate::task_picker::TaskPicker;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) is_grading: bool,
+    pub(crate) gradebook: UseReducerHandle<Gradebook>,
 }
 
 /// The homework in the URL fragment, or else a new one without tasks.
 fn homework_from_url() -> Homework {
     let new = |_| Homework { seed: dom::random_seed(), ..Homework::default() };
-    Homework::from_link(&url::fragment()).unwrap_or_else(new)
+    Homework::draft_from_link(&url::fragment()).unwrap_or_else(new)
 }
 
 /// The link that students get.
@@ -26,7 +28,7 @@ pub(crate) fn student_link(homework: &Homework) -> String {
 }
 
 #[component]
-pub(crate) fn Teacher(&Props { is_grading }: &Props) -> Html {
+pub(crate) fn Teacher(&Props { is_grading, ref gradebook }: &Props) -> Html {
     let homework = use_state(homework_from_url);
     let setter = homework.setter();
     use_effect_with((), |()| {
@@ -46,7 +48,7 @@ pub(crate) fn Teacher(&Props { is_grading }: &Props) -> Html {
     html! {
         <main class={classes!("teacher", is_grading.then_some("is-grading"))}>
             <TaskPicker homework={(*homework).clone()} {onchange} />
-            <Grade homework={given} />
+            <Grade homework={given} gradebook={gradebook.clone()} />
         </main>
     }
 }

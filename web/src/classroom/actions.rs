@@ -121,20 +121,6 @@ impl ClassroomControl {
                 self.store.dispatch(ClassroomMsg::View(ClassroomView::Server));
                 dom::after_rendering(|| dom::focus(HEADING_ID));
             }
-            Route::Lesson { name, step } if name.is_empty() => {
-                let file = self.store.read().classroom.file.clone();
-                match file {
-                    Some(Ok(lesson)) => self.show_step(name, lesson, &step),
-                    Some(Err(problems)) => {
-                        self.store.dispatch(ClassroomMsg::View(ClassroomView::LoadFailed(problems)))
-                    }
-                    // The page was reloaded, and no longer has the file.
-                    None => {
-                        self.navigate(Route::Course);
-                        self.store.show_notice(crate::strings::classroom::FILE_NOT_IN_LINK);
-                    }
-                }
-            }
             Route::Lesson { name, step } => {
                 let open = self.store.read().classroom.lesson_or_ending().cloned();
                 match open.filter(|open| open.name == name) {
@@ -203,21 +189,6 @@ impl ClassroomControl {
             OpenLesson::new(name, lesson, 0).into(),
         )));
         dom::after_rendering(|| dom::focus(HEADING_ID));
-    }
-
-    /// Opens a lesson from a file. It gets its own URL, so that links and the browser's Back button
-    /// can navigate away from it.
-    pub(super) fn open_file(&self, markdown: String) {
-        let control = self.clone();
-        spawn_local(async move {
-            control
-                .store
-                .dispatch(ClassroomMsg::File(load::parse_markdown(&markdown).await.map(Rc::new)));
-            match dom::url::fragment() == load::link("", "") {
-                true => control.navigate(Route::current()),
-                false => dom::url::set_fragment(&load::link("", "")),
-            }
-        });
     }
 
     fn show_step(&self, name: String, lesson: Rc<coracle_lessons::Lesson>, step: &str) {

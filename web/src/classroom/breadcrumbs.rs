@@ -28,14 +28,21 @@ enum LessonPosition {
 struct StepLink {
     title: String,
     address: String,
+    /// `None` if the step has no task.
+    is_solved: Option<bool>,
 }
 
 fn position(classroom: &Classroom) -> Option<LessonPosition> {
+    let done = classroom.credited_steps();
     if let ClassroomView::Ending(open) = &classroom.view {
-        return Some(LessonPosition::Ending(open.solved_flags(&classroom.solved_steps)));
+        return Some(LessonPosition::Ending(open.solved_flags(done)));
     }
     let (open, is_story) = (classroom.lesson()?, classroom.is_story());
-    let step = |it: &Step| StepLink { title: it.title.clone(), address: link(&open.name, &it.id) };
+    let step = |it: &Step| StepLink {
+        title: it.title.clone(),
+        address: link(&open.name, &it.id),
+        is_solved: it.task.is_solvable().then(|| open.has_solved(it, done)),
+    };
     let steps = open.lesson.steps.iter().map(step).collect();
     Some(LessonPosition::Step { step: open.step, steps, is_story })
 }
@@ -72,31 +79,35 @@ fn draw(position: LessonPosition) -> Html {
         LessonPosition::Step { step, steps, is_story: false } => step_dropdown(step, &steps),
         LessonPosition::Ending(solved) if solved.is_empty() => html! {},
         LessonPosition::Ending(solved) => {
-            let part = |it: &bool| if *it { StepProgress::Reached } else { StepProgress::Pending };
             html! {
                 <>
                     <span>{ lesson_end::remaining_steps(&solved) }</span>
-                    { progress::segmented_bar(solved.iter().map(part)) }
+                    { progress::segmented_bar(solved.iter().map(|it| StepProgress::for_task(*it))) }
                 </>
             }
         }
     }
 }
 
-/// Renders the open step as a dropdown that lists all steps.
+/// Renders the open step as a dropdown that lists all steps, and marks those that are solved.
 fn step_dropdown(open: usize, steps: &[StepLink]) -> Html {
+    let segment = |(at, step): (usize, &StepLink)| match step.is_solved {
+        Some(false) if at == open => StepProgress::Current,
+        Some(is_solved) => StepProgress::for_task(is_solved),
+        None => StepProgress::for_step(at, open),
+    };
     let label = html! {
         <>
             <span class="position-short">{ strings::short_step(open + 1, steps.len()) }</span>
             <span>{ strings::step(open + 1, steps.len()) }</span>
-            { progress::bar(open, steps.len()) }{ icon(Icon::Right) }
+            { progress::segmented_bar(steps.iter().enumerate().map(segment)) }{ icon(Icon::Right) }
         </>
     };
     let row = |(at, step): (usize, &StepLink)| {
         html! {
             <li>
                 <a href={step.address.clone()} aria-current={(at == open).then_some("step")}>
-                    { &step.title }
+                    { &step.title }{ for step.is_solved.map(progress::task_marker) }
                 </a>
             </li>
         }

@@ -26,7 +26,7 @@ pub(super) const ENDING_STEP: &str = "_end";
 #[component]
 pub(super) fn Ending(Props { open }: &Props) -> Html {
     let (course, done) = use_slice((), |state, ()| {
-        (state.classroom.course.clone(), state.classroom.solved_steps.clone())
+        (state.classroom.course.clone(), state.classroom.credited_steps().clone())
     });
     let lesson = &open.lesson;
     let is_complete = !open.solved_flags(&done).contains(&false);
@@ -45,6 +45,7 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
                         { if is_complete { lesson_end::COMPLETE } else { lesson_end::INCOMPLETE } }
                     </p>
                     <h2 id={HEADING_ID} tabindex="-1">{ &lesson.title }</h2>
+                    if !is_complete { { unsolved_steps(open, &done) } }
                     { takeaways(open) }
                 </div>
                 <div class="wide-scene">
@@ -68,6 +69,25 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
                 }
             </nav>
         </article>
+    }
+}
+
+/// Links the steps that keep the lesson from being complete.
+fn unsolved_steps(open: &OpenLesson, done: &[SolvedStep]) -> Html {
+    let steps = open.lesson.steps.iter().zip(1_usize..);
+    let unsolved =
+        steps.filter(|(step, _)| step.task.is_solvable() && !open.has_solved(step, done));
+    let item = |(step, number): (&Step, usize)| {
+        html! {
+            <li value={number.to_string()}>
+                <a href={link(&open.name, &step.id)}>{ &step.title }</a>
+            </li>
+        }
+    };
+    html! {
+        <ol class="unsolved" aria-label={lesson_end::UNSOLVED_STEPS} data-testid="unsolved">
+            { for unsolved.map(item) }
+        </ol>
     }
 }
 
@@ -198,14 +218,9 @@ fn prediction_row(
 /// The list of steps, shown instead of the predictions in a lesson that has none.
 fn step_list(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     let item = |step: &Step| {
-        let is_solved = open.has_solved(step, done);
         html! {
             <li>
-                if step.task.is_solvable() {
-                    { progress::step_marker(
-                        if is_solved { StepProgress::Reached } else { StepProgress::Pending }
-                    ) }
-                }
+                if step.task.is_solvable() { { progress::task_marker(open.has_solved(step, done)) } }
                 <a href={link(&open.name, &step.id)}>{ &step.title }</a>
             </li>
         }

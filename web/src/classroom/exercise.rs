@@ -18,13 +18,8 @@ use crate::strings::exercise as strings;
 pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     let control = use_classroom();
     let is_done = use_slice(open.step_key(), |state, place| {
-        state.classroom.solved_steps.iter().any(|solved| solved.step_key == *place)
+        state.classroom.credited_steps().iter().any(|solved| solved.step_key == *place)
     });
-    // In homework, only this student's solution counts.
-    let student = homework::student();
-    let is_done =
-        student.map_or(is_done, |student| homework::has_solved(student, &open.step_key()));
-    let update = use_force_update();
     // An exercise that was already solved opens scrolled to the top, like any other.
     let was_done = *use_state(|| is_done);
     use_effect_with((open.hints_shown, is_done), move |&(hints, is_done)| {
@@ -34,23 +29,28 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
         }
     });
     let Some(exercise) = open.task().exercise.clone() else { return html! {} };
+    let on_fail = {
+        let (control, open) = (control.clone(), open.clone());
+        Callback::from(move |code| {
+            let answer = StudentAnswer::Code(code);
+            control.update_work(&open, |work| work.record_attempt(answer, dom::release_hash()));
+        })
+    };
     let on_pass = {
         let open = open.clone();
         Callback::from(move |code| {
             control.record_homework(&open, Some(StudentAnswer::Code(code)));
             control.save_solved(vec![SolvedStep::new(&open.step_key(), "")]);
             dom::notify_parent(&open.name, &open.step().id);
-            update.force_update();
         })
     };
     let lesson = &open.lesson;
     let step = open.step();
     // A lesson from a file has no name, so use its title in the storage key.
-    let place = match open.name.is_empty() {
-        true => format!("file {}/{}", lesson.title, step.id),
-        false => {
-            student.map_or_else(|| open.step_key(), |it| homework::code_key(it, &open.step_key()))
-        }
+    let place = match homework::student() {
+        _ if open.name.is_empty() => format!("file {}/{}", lesson.title, step.id),
+        Some(student) => homework::code_key(student, &open.step_key()),
+        None => open.step_key(),
     };
     let reference = (!lesson.intro.is_empty()).then(|| render_texts(&lesson.intro, open));
     let footer = {
@@ -75,7 +75,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
                 }
             </div>
             <ScrollHint />
-            <Workbench {place} {exercise} {is_done} {reference} {footer} {on_pass} />
+            <Workbench {place} {exercise} {is_done} {reference} {footer} {on_pass} {on_fail} />
         </article>
     }
 }

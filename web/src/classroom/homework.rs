@@ -14,8 +14,9 @@ use yew::prelude::*;
 use super::actions::ClassroomControl;
 use crate::control::use_slice;
 use crate::dom;
+use crate::library::record::SolvedStep;
 use crate::state::State;
-use crate::state::classroom::OpenLesson;
+use crate::state::classroom::{ClassroomMsg, OpenLesson};
 use crate::strings::homework as strings;
 
 /// The HTML page that hosts homework and the classroom game "You are the node".
@@ -121,9 +122,18 @@ pub fn store_work(student: StudentId, step_key: &str, work: &TaskWork) -> bool {
 
 /// Whether the student has solved this step. Code that passed in another release must be tested
 /// again.
-pub(super) fn has_solved(student: StudentId, step_key: &str) -> bool {
+fn has_solved(student: StudentId, step_key: &str) -> bool {
     let is_current = |work: &TaskWork| work.code().is_none() || work.release == dom::release_hash();
     stored_work(student, step_key).is_some_and(|work| work.solved && is_current(&work))
+}
+
+/// The steps that the student whose work is being recorded has solved.
+pub(super) fn solved_steps() -> Option<Vec<SolvedStep>> {
+    let student = student()?;
+    let (prefix, keys) = (storage_key(student, ""), dom::stored_keys());
+    let step_keys = keys.iter().filter_map(|key| key.strip_prefix(&prefix));
+    let solved = step_keys.filter(|step_key| has_solved(student, step_key));
+    Some(solved.map(|step_key| SolvedStep::new(step_key, "")).collect())
 }
 
 /// The student whose work is being recorded, if any.
@@ -205,6 +215,7 @@ struct AttemptProgress {
     moves: usize,
     open_goals: usize,
     choice: Option<usize>,
+    earns_credit: bool,
 }
 
 impl AttemptProgress {
@@ -219,6 +230,7 @@ impl AttemptProgress {
             moves,
             open_goals: open.progress.open_goals(open.task()).len(),
             choice: open.choice,
+            earns_credit: open.earns_credit(),
         })
     }
 }
@@ -229,8 +241,10 @@ impl ClassroomControl {
     pub(super) fn record_homework(&self, open: &OpenLesson, submission: Option<StudentAnswer>) {
         self.update_work(open, |work| {
             work.record_prediction(open.choice, true);
-            if let Some(submission) = submission {
-                work.record_solution(submission, dom::release_hash());
+            match submission {
+                Some(submission) => work.record_solution(submission, dom::release_hash()),
+                None if !open.earns_credit() => work.record_aid(),
+                None => {}
             }
         });
     }
@@ -250,6 +264,9 @@ impl ClassroomControl {
         if open.choice.is_some() {
             self.update_work(&open, |work| work.record_prediction(open.choice, false));
         }
+        if !progress.earns_credit {
+            return self.update_work(&open, TaskWork::record_aid);
+        }
         if !progress.has_moves {
             return;
         }
@@ -267,14 +284,14 @@ impl ClassroomControl {
         });
     }
 
-    fn update_work(&self, open: &OpenLesson, change: impl FnOnce(&mut TaskWork)) {
+    pub(super) fn update_work(&self, open: &OpenLesson, change: impl FnOnce(&mut TaskWork)) {
         let Some(student) = student() else { return };
         let step_key = open.step_key();
-        let first = TaskWork { is_prediction_open: true, ..TaskWork::default() };
-        let mut work = stored_work(student, &step_key).unwrap_or(first);
+        let mut work = stored_work(student, &step_key).unwrap_or_else(TaskWork::unstarted);
         change(&mut work);
         if !store_work(student, &step_key, &work) {
             self.store.show_notice(strings::NOT_STORED);
         }
+        self.store.dispatch(ClassroomMsg::HomeworkSteps(solved_steps()));
     }
 }

@@ -12,7 +12,7 @@ use super::ending::ENDING_STEP;
 use super::goals::goals;
 use super::incident::VariantLink;
 use super::pane::{COMPACT_CLASSES, ScrollHint, use_compactness, use_pane_width};
-use super::reading::use_mark_as_read;
+use super::reading::use_reading_progress;
 use super::terms::GlossaryTerms;
 use super::text::{render_texts, render_with_glossary};
 use super::{moves, prediction};
@@ -36,7 +36,7 @@ pub(super) struct Props {
 pub(super) fn Lesson(props: &Props) -> Html {
     let control = use_classroom();
     let open = &props.open;
-    use_mark_as_read(open);
+    use_reading_progress(open);
     let (lesson, step) = (&open.lesson, open.step());
     let is_done = open.is_done() && open.cluster == ClusterStatus::Ready;
     // Split the text, so that the prediction comes before the buttons that reveal the answer.

@@ -5,7 +5,8 @@
 //! |---|---|
 //! | [`actions`] | the learner's actions |
 //! | [`report`] | export and import of progress |
-//! | [`reading`] | the lessons without tasks that the visitor has finished |
+//! | [`reading`] | how far the visitor has read the lessons without tasks |
+//! | [`lesson_file`] | opens a lesson from a file |
 //! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`breadcrumbs`] | the open lesson's position, in the header |
@@ -37,6 +38,7 @@ pub(crate) mod goals;
 pub(crate) mod homework;
 pub(crate) mod incident;
 mod lesson;
+mod lesson_file;
 pub(crate) mod moves;
 mod pane;
 mod prediction;
@@ -60,15 +62,15 @@ use self::lesson::Lesson;
 use self::server::ServerInstructions;
 use self::tour::TourPanel;
 use crate::control::use_slice;
-use crate::library::record;
-use crate::state::classroom::{ClassroomMsg, ClassroomView};
+use crate::state::classroom::ClassroomView;
 use crate::strings::classroom as strings;
 
 #[component]
 pub(crate) fn Classroom() -> Html {
     let control = use_classroom();
     use_effect_with((), move |()| {
-        control.store.dispatch(ClassroomMsg::SolvedSteps(record::stored()))
+        let listeners = control.follow_progress();
+        move || drop(listeners)
     });
     let (view, attempt) =
         use_slice((), |state, ()| (state.classroom.view.clone(), state.classroom.attempt));
@@ -98,18 +100,22 @@ pub(crate) fn Classroom() -> Html {
             html! { <Lesson {key} open={(**open).clone()} /> }
         }
         ClassroomView::LessonCheck(check) => html! { <CheckResults check={(**check).clone()} /> },
-        ClassroomView::LoadFailed(problems) => load_errors(problems),
+        ClassroomView::LoadFailed(problems) => html! {
+            <article>
+                { load_errors("h2", problems) }
+                <p><a href="#course">{ strings::ALL_LESSONS }</a></p>
+            </article>
+        },
     };
     html! { <section class="classroom" aria-label={strings::TITLE}>{ content }</section> }
 }
 
-/// Lists the errors that prevent a lesson from being shown.
-fn load_errors(problems: &[String]) -> Html {
+/// Lists the errors that prevent a lesson from being shown, below a `heading` element.
+fn load_errors(heading: &'static str, problems: &[String]) -> Html {
     html! {
-        <div role="alert" data-testid="lesson-trouble">
-            <h2>{ strings::LOAD_FAILED }</h2>
+        <div class="lesson-trouble" role="alert" data-testid="lesson-trouble">
+            <@{heading}>{ strings::LOAD_FAILED }</@>
             <ul class="bullets">{ for problems.iter().map(|it| html! { <li>{ it }</li> }) }</ul>
-            <p><a href="#course">{ strings::ALL_LESSONS }</a></p>
         </div>
     }
 }

@@ -23,6 +23,12 @@ impl Predictions {
         Predictions::parse(&dom::stored(STORAGE_KEY).unwrap_or_default())
     }
 
+    fn store(&self) {
+        if let Ok(text) = serde_json::to_string(self) {
+            dom::store(STORAGE_KEY, &text);
+        }
+    }
+
     fn parse(text: &str) -> Predictions {
         let known =
             serde_json::from_str(text).ok().filter(|it: &Predictions| it.format == FORMAT_VERSION);
@@ -43,8 +49,15 @@ pub(super) fn record(open: &OpenLesson) {
     }
     let mut all = Predictions::load();
     all.add(open.step_key(), open.choice);
-    if let Ok(text) = serde_json::to_string(&all) {
-        dom::store(STORAGE_KEY, &text);
+    all.store();
+}
+
+/// Moves a stored prediction to another step key, unless that key has one.
+pub(super) fn rename(old: &str, new: &str) {
+    let mut all = Predictions::load();
+    if let Some(choice) = all.choices.remove(old) {
+        all.choices.entry(new.to_owned()).or_insert(choice);
+        all.store();
     }
 }
 

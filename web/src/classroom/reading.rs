@@ -1,5 +1,5 @@
-//! Tracks which lessons without tasks the visitor has read to the end. They are stored separately
-//! from the solved steps, which a teacher may collect.
+//! Tracks how far the visitor has read the lessons without tasks. This is stored separately from
+//! the solved steps, which a teacher may collect.
 
 use yew::prelude::*;
 
@@ -10,20 +10,52 @@ use crate::state::classroom::OpenLesson;
 /// The storage key for the names of the lessons that have been read, one per line.
 const READ_LESSONS_KEY: &str = "coracle-read";
 
-pub(super) fn read_lessons() -> Vec<String> {
+/// How far the visitor has read a lesson without tasks.
+#[derive(PartialEq)]
+pub(super) enum Reading {
+    NotStarted,
+    /// The ID of the step that was open last.
+    At(String),
+    Finished,
+}
+
+impl Reading {
+    pub(super) fn stored(lesson: &str) -> Reading {
+        match read_lessons().iter().any(|name| name == lesson) {
+            true => Reading::Finished,
+            false => dom::stored(&position_key(lesson)).map_or(Reading::NotStarted, Reading::At),
+        }
+    }
+}
+
+fn read_lessons() -> Vec<String> {
     dom::stored(READ_LESSONS_KEY).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// Marks a built-in lesson without tasks as read once its last step is open.
+fn position_key(lesson: &str) -> String {
+    format!("coracle-position {lesson}")
+}
+
+/// In a lesson without tasks, records each step that is opened. The last one finishes the lesson.
 #[hook]
-pub(super) fn use_mark_as_read(open: &OpenLesson) {
-    let steps = &open.lesson.steps;
-    let is_read = open.step + 1 == steps.len() && !steps.iter().any(|step| step.task.is_solvable());
-    use_effect_with((open.name.clone(), is_read), |(name, is_read)| {
-        let mut names = read_lessons();
-        if *is_read && !is_external(name) && !names.contains(name) {
-            names.push(name.clone());
-            dom::store(READ_LESSONS_KEY, &names.join("\n"));
-        }
-    });
+pub(super) fn use_reading_progress(open: &OpenLesson) {
+    let open = open.clone();
+    use_effect_with((open.name.clone(), open.step), move |_| record(&open));
+}
+
+fn record(open: &OpenLesson) {
+    let OpenLesson { name, lesson, step, .. } = open;
+    if lesson.steps.iter().any(|step| step.task.is_solvable()) {
+        return;
+    }
+    dom::notify_parent(name, &open.step().id);
+    if is_external(name) || Reading::stored(name) == Reading::Finished {
+        return;
+    }
+    if step + 1 == lesson.steps.len() {
+        dom::store(READ_LESSONS_KEY, &[read_lessons(), vec![name.clone()]].concat().join("\n"));
+    } else if *step > 0 {
+        // Links to a lesson open its first step, which must not reset the position.
+        dom::store(&position_key(name), &open.step().id);
+    }
 }

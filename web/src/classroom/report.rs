@@ -1,11 +1,11 @@
-//! Exports the visitor's progress as a file, and imports such files.
+//! Keeps the visitor's progress in sync with storage, and exports and imports it as a file.
 
 use coracle_lessons::homework::file::{BadFile, FILE_BYTES_MAX};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::actions::{ClassroomControl, use_classroom};
-use super::homework::CLASS_PAGE;
+use super::homework::{self, CLASS_PAGE};
 use crate::control::use_slice;
 use crate::dom;
 use crate::library::record::{self, SolvedStep};
@@ -16,6 +16,17 @@ use crate::strings::teachers as strings;
 const REPORT_HEADING_ID: &str = "report-heading";
 
 impl ClassroomControl {
+    /// Loads the stored progress, now and whenever another tab changes it.
+    pub(super) fn follow_progress(&self) -> [dom::Listener; 2] {
+        let control = self.clone();
+        let load = move || {
+            control.store.dispatch(ClassroomMsg::SolvedSteps(control.merged_progress()));
+            control.store.dispatch(ClassroomMsg::HomeworkSteps(homework::solved_steps()));
+        };
+        load();
+        dom::on_storage_change(load)
+    }
+
     /// Adds steps to the visitor's own progress, and stores it.
     pub(super) fn save_solved(&self, solved: Vec<SolvedStep>) {
         let mut own = self.merged_progress();
@@ -27,8 +38,10 @@ impl ClassroomControl {
     }
 
     /// The visitor's progress, including steps that another tab has stored.
-    fn merged_progress(&self) -> Vec<SolvedStep> {
+    pub(super) fn merged_progress(&self) -> Vec<SolvedStep> {
         let mut own = self.store.read().classroom.solved_steps.to_vec();
+        // Another tab may have moved these to their lesson.
+        own.retain(|solved| !solved.is_unattributed());
         record::merge(&mut own, record::stored());
         own
     }

@@ -5,7 +5,7 @@ use yew::prelude::*;
 use super::actions::{HEADING_ID, use_classroom};
 use super::ending::ENDING_STEP;
 use super::lesson::{Props, check_link, cluster_status_notice};
-use super::reading::use_mark_as_read;
+use super::reading::use_reading_progress;
 use super::text::render_texts;
 use crate::components::progress;
 use crate::control::stops::go_to_step;
@@ -23,7 +23,7 @@ const SLIDER_MAX: f64 = 100.0;
 #[component]
 pub(super) fn Story(props: &Props) -> Html {
     let (control, open) = (use_classroom(), &props.open);
-    use_mark_as_read(open);
+    use_reading_progress(open);
     use_effect_with((), {
         let control = control.clone();
         move |()| {

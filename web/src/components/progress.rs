@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use yew::prelude::*;
 
 use crate::icon::{Icon, icon};
-use crate::strings::classroom::{GOAL_NOT_REACHED, GOAL_REACHED};
+use crate::strings::classroom::{GOAL_NOT_REACHED, GOAL_REACHED, NOT_SOLVED, SOLVED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepProgress {
@@ -22,6 +22,10 @@ impl StepProgress {
             Ordering::Equal => StepProgress::Current,
             Ordering::Greater => StepProgress::Pending,
         }
+    }
+
+    pub(crate) fn for_task(is_solved: bool) -> StepProgress {
+        if is_solved { StepProgress::Reached } else { StepProgress::Pending }
     }
 
     pub(crate) fn class(self) -> Option<&'static str> {
@@ -46,10 +50,18 @@ pub(crate) fn segmented_bar(steps: impl Iterator<Item = StepProgress>) -> Html {
 
 pub(crate) fn step_marker(progress: StepProgress) -> Html {
     let is_reached = progress == StepProgress::Reached;
+    marker(progress, if is_reached { GOAL_REACHED } else { GOAL_NOT_REACHED })
+}
+
+/// The marker of a lesson's step that has a task.
+pub(crate) fn task_marker(is_solved: bool) -> Html {
+    marker(StepProgress::for_task(is_solved), if is_solved { SOLVED } else { NOT_SOLVED })
+}
+
+fn marker(progress: StepProgress, label: &'static str) -> Html {
     html! {
-        <span class={classes!("mark", progress.class())} role="img"
-            aria-label={if is_reached { GOAL_REACHED } else { GOAL_NOT_REACHED }}>
-            if is_reached { { icon(Icon::Check) } }
+        <span class={classes!("mark", progress.class())} role="img" aria-label={label}>
+            if progress == StepProgress::Reached { { icon(Icon::Check) } }
         </span>
     }
 }

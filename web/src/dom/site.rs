@@ -10,7 +10,7 @@ use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{AbortSignal, RequestInit, Response};
 
-use super::{root, window};
+use super::{Listener, root, window};
 use crate::strings::classroom as text;
 
 /// The timeout for fetching a file.
@@ -153,14 +153,26 @@ pub fn stored_in_session(name: &str) -> Option<String> {
     window().session_storage().ok()??.get_item(name).ok()?
 }
 
-/// Sets or removes a key in session storage, if the browser permits it.
-pub fn store_in_session(name: &str, text: Option<&str>) {
-    if let Ok(Some(storage)) = window().session_storage() {
-        let _ = match text {
-            Some(text) => storage.set_item(name, text),
-            None => storage.remove_item(name),
-        };
-    }
+/// Sets or removes a key in session storage. If the storage is blocked or full, returns false and
+/// leaves no outdated value.
+pub fn store_in_session(name: &str, text: Option<&str>) -> bool {
+    let Ok(Some(storage)) = window().session_storage() else { return false };
+    storage.remove_item(name).is_ok()
+        && text.is_none_or(|text| storage.set_item(name, text).is_ok())
+}
+
+/// Calls back when another tab may have changed local storage. A page in the back/forward cache
+/// misses `storage` events, so this also calls back when the page is shown.
+pub fn on_storage_change(callback: impl Fn() + Clone + 'static) -> [Listener; 2] {
+    ["storage", "pageshow"].map(|event| {
+        let callback = callback.clone();
+        Listener::new(window().into(), event, move |_| callback())
+    })
+}
+
+/// Asks a yes-or-no question in a modal dialog.
+pub fn confirm(question: &str) -> bool {
+    window().confirm_with_message(question).unwrap_or(false)
 }
 
 /// Reports a finished step to the embedding page, if that page has access.

@@ -27,12 +27,14 @@ pub(crate) struct Props {
     pub(crate) footer: Callback<Html, Html>,
     /// Receives the code that has passed.
     pub(crate) on_pass: Callback<String>,
+    /// Receives the code that has failed.
+    pub(crate) on_fail: Callback<String>,
 }
 
 pub(crate) enum Message {
     Loaded(Result<Tools, String>),
     Edited(String),
-    Focused,
+    StorageChanged,
     Reset,
     RunTests,
     Stop,
@@ -86,6 +88,7 @@ pub(crate) struct Workbench {
     marked_line: Option<u32>,
     /// Whether the API reference is shown even though a test run's diagram is available.
     wants_reference: bool,
+    _storage_listeners: [dom::Listener; 2],
 }
 
 impl Component for Workbench {
@@ -95,6 +98,7 @@ impl Component for Workbench {
     fn create(context: &Context<Self>) -> Workbench {
         let Props { place, exercise, .. } = context.props();
         context.link().send_future(async { Message::Loaded(bindings::load().await) });
+        let changed = context.link().callback(|()| Message::StorageChanged);
         Workbench {
             tools: None,
             editor: None,
@@ -103,24 +107,25 @@ impl Component for Workbench {
             test: TestState::None,
             marked_line: None,
             wants_reference: false,
+            _storage_listeners: dom::on_storage_change(move || changed.emit(())),
         }
     }
 
     fn update(&mut self, context: &Context<Self>, message: Message) -> bool {
-        let Props { place, exercise, on_pass, .. } = context.props();
+        let Props { place, exercise, on_pass, on_fail, .. } = context.props();
         match (message, &mut self.test) {
             (Message::Loaded(tools), _) => self.tools = Some(tools),
+            // Storing another tab's code again could overwrite what that tab has typed since.
+            (Message::Edited(code), _) if code == self.code => return false,
             (Message::Edited(code), _) => {
                 self.is_stored = store_code(place, &code);
                 self.code = code;
             }
-            // Reload on focus: another tab may have stored newer code, which the next keystroke
-            // would overwrite.
-            (Message::Focused, _) => {
+            (Message::StorageChanged, _) => {
                 let newer = stored_code(place).filter(|code| self.is_stored && *code != self.code);
-                if let (Some(code), Some(open)) = (newer, &self.editor) {
-                    open.editor.replace(&code);
-                }
+                let Some(code) = newer else { return false };
+                self.editor.as_ref().inspect(|open| open.editor.replace(&code));
+                self.code = code;
             }
             (Message::Reset, _) => {
                 if let Some(open) = &self.editor {
@@ -138,9 +143,8 @@ impl Component for Workbench {
                 *test = TestState::JudgeFailed(reason)
             }
             (Message::Judged { code, result: Ok(verdict) }, test) => {
-                if verdict.failure.is_none() {
-                    on_pass.emit(code.clone());
-                }
+                let report = if verdict.failure.is_none() { on_pass } else { on_fail };
+                report.emit(code.clone());
                 *test = TestState::Judged(Replay::new(code, verdict));
                 self.wants_reference = false;
                 dom::after_rendering(scroll_to_verdict);
@@ -165,10 +169,9 @@ impl Component for Workbench {
             Some(Ok(_)) => html! {},
         };
         let is_loaded = matches!(self.tools, Some(Ok(_)));
-        let onfocusin = context.link().callback(|_| Message::Focused);
         html! {
             <>
-                <div class="exercise-code" {onfocusin}>{ waiting }<div id={EDITOR_ID} /></div>
+                <div class="exercise-code">{ waiting }<div id={EDITOR_ID} /></div>
                 { footer.emit(html! { if is_loaded { { self.buttons(context) } } }) }
                 <div id={SCENE_ID} class="exercise-scene">
                     if is_loaded {

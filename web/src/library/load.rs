@@ -1,5 +1,7 @@
 //! Routes, lesson URLs, and loading lessons.
 
+use std::cell::RefCell;
+
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
 use coracle_lessons::play::recording::{Recording, can_be_recorded};
@@ -12,6 +14,14 @@ use crate::strings::classroom as text;
 /// The directories of lessons and scenarios, in the site's language.
 const LESSONS_DIR: &str = "lessons/en";
 pub(crate) const SCENARIOS_DIR: &str = "scenarios/en";
+/// The session storage key for the Markdown of the lesson file that this tab opened last.
+const OPENED_FILE_KEY: &str = "coracle-lesson-file";
+
+thread_local! {
+    /// Also held in memory, because session storage may be blocked or full.
+    static OPENED_FILE: RefCell<Option<String>> =
+        RefCell::new(dom::stored_in_session(OPENED_FILE_KEY));
+}
 
 /// The view that the URL selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,13 +108,23 @@ pub async fn course() -> Result<Vec<Entry>, String> {
     fetch_json(LESSONS_DIR, "index").await
 }
 
-/// Loads a built-in lesson by name, or an external one by URL. On failure, returns the list of
-/// errors.
+/// Loads a built-in lesson by name, an external one by URL, or the opened file for an empty name.
+/// On failure, returns the list of errors.
 pub async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
-    match name.contains("://") {
-        true => parse_markdown(&dom::fetch(name).await.map_err(|reason| vec![reason])?).await,
-        false => fetch_json(LESSONS_DIR, name).await.map_err(|reason| vec![reason]),
-    }
+    let markdown = match name {
+        "" => OPENED_FILE.with_borrow(Clone::clone).ok_or_else(|| text::FILE_NOT_IN_LINK.into()),
+        url if is_external(url) => dom::fetch(url).await,
+        name => return fetch_json(LESSONS_DIR, name).await.map_err(|reason| vec![reason]),
+    };
+    parse_markdown(&markdown.map_err(|reason| vec![reason])?).await
+}
+
+/// Makes a file this tab's lesson with the empty name. An invalid file changes nothing.
+pub(crate) async fn open_file(markdown: String) -> Result<Lesson, Vec<String>> {
+    let lesson = parse_markdown(&markdown).await?;
+    dom::store_in_session(OPENED_FILE_KEY, Some(&markdown));
+    OPENED_FILE.set(Some(markdown));
+    Ok(lesson)
 }
 
 /// Loads the recording of a built-in story. A story without a recording runs on live nodes.
@@ -125,7 +145,7 @@ enum ParseResult {
 }
 
 /// Parses a lesson from Markdown.
-pub(crate) async fn parse_markdown(markdown: &str) -> Result<Lesson, Vec<String>> {
+async fn parse_markdown(markdown: &str) -> Result<Lesson, Vec<String>> {
     let result = dom::read_lesson(markdown).await.map_err(|reason| vec![reason])?;
     match serde_json::from_str(&result) {
         Ok(ParseResult::Lesson(lesson)) => Ok(lesson),

@@ -1,7 +1,7 @@
 //! Persists the solved steps in browser storage, and exports and imports them as a file.
 
 use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWork};
-use coracle_lessons::homework::split_step_key;
+use coracle_lessons::homework::{FILE_LESSON_PREFIX, split_step_key};
 use serde_json::{Value, json};
 
 use super::load::link;
@@ -26,7 +26,7 @@ const TOTAL_RUN_BYTES_MAX: usize = 1024 * 1024;
 /// A step that a learner has solved without its solution being shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SolvedStep {
-    /// `LESSON/STEP`. The lesson is a name, a URL, or empty for a lesson from a file.
+    /// `LESSON/STEP`. The lesson is a name, a URL, or that of a `file_step_key`.
     pub(crate) step_key: String,
     /// The learner's run, encoded as in a link, or empty.
     run: String,
@@ -46,9 +46,15 @@ impl SolvedStep {
         split_step_key(&self.step_key)
     }
 
+    /// Whether the step is from an unknown lesson file. Older releases stored these as `/STEP`.
+    pub(crate) fn is_unattributed(&self) -> bool {
+        self.lesson_and_step().0.is_empty()
+    }
+
     /// The URL fragment that replays the solution.
     pub(crate) fn link(&self) -> Option<String> {
         let (lesson, step) = self.lesson_and_step();
+        let lesson = if lesson.starts_with(FILE_LESSON_PREFIX) { "" } else { lesson };
         (!self.run.is_empty()).then(|| format!("#run={}&{}", self.run, &link(lesson, step)[1..]))
     }
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Lab, LessonMode, Nanos};
 use coracle_lessons::Lesson;
 use coracle_lessons::homework::file::BadFile;
+use coracle_lessons::homework::file_step_key;
 use coracle_lessons::lesson::{Entry, Step, Task};
 use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{NodeFacts, ScriptPlayer};
@@ -47,12 +48,12 @@ pub(crate) enum ClassroomView {
 pub(crate) struct Classroom {
     pub(crate) view: ClassroomView,
     pub(crate) tour: TourStep,
-    /// The lesson file that was opened last, or its errors.
-    pub(crate) file: Option<Result<Rc<Lesson>, Vec<String>>>,
     /// The lessons of this site, after they are loaded.
     pub(crate) course: Rc<Vec<Entry>>,
     /// The visitor's own progress.
     pub(crate) solved_steps: Rc<Vec<SolvedStep>>,
+    /// On a homework task's page, the progress of the student whose work is recorded.
+    homework_steps: Option<Rc<Vec<SolvedStep>>>,
     /// The progress file that the visitor has opened.
     pub(crate) progress_file: Option<Rc<ProgressFile>>,
     /// Incremented for each cluster that is prepared. Used to discard late responses about earlier
@@ -165,12 +166,12 @@ pub(crate) struct ProgressFile {
 pub(crate) enum ClassroomMsg {
     View(ClassroomView),
     Tour(TourStep),
-    File(Result<Rc<Lesson>, Vec<String>>),
     /// Abandons the previous step's cluster, so that its running script and late responses are
     /// ignored.
     AbandonCluster,
     Course(Vec<Entry>),
     SolvedSteps(Vec<SolvedStep>),
+    HomeworkSteps(Option<Vec<SolvedStep>>),
     ProgressFile(Option<ProgressFile>),
     /// The learner begins another step of the open lesson, or the same one again.
     Step(usize),
@@ -207,7 +208,6 @@ impl Classroom {
         match change {
             ClassroomMsg::View(view) => self.view = view,
             ClassroomMsg::Tour(tour) => self.tour = tour,
-            ClassroomMsg::File(file) => self.file = Some(file),
             ClassroomMsg::AbandonCluster => {
                 self.attempt += 1;
                 self.update_lesson(|open| open.script_state.phase = ScriptPhase::Interactive);
@@ -222,6 +222,7 @@ impl Classroom {
             ClassroomMsg::ReachedStop(reached) => self.reached_stop = Some(*reached),
             ClassroomMsg::Course(course) => self.course = Rc::new(course),
             ClassroomMsg::SolvedSteps(done) => self.solved_steps = Rc::new(done),
+            ClassroomMsg::HomeworkSteps(done) => self.homework_steps = done.map(Rc::new),
             ClassroomMsg::ProgressFile(report) => self.progress_file = report.map(Rc::new),
             ClassroomMsg::Step(step) => {
                 self.attempt += 1;
@@ -270,6 +271,12 @@ impl Classroom {
         if let ClassroomView::Lesson(open) = &mut self.view {
             change(open);
         }
+    }
+
+    /// The steps that an open lesson shows as solved. In homework, only the student's own count,
+    /// because students can share a browser.
+    pub(crate) fn credited_steps(&self) -> &Rc<Vec<SolvedStep>> {
+        self.homework_steps.as_ref().unwrap_or(&self.solved_steps)
     }
 
     /// The CSS classes that lay out the page for the current view.
@@ -454,14 +461,16 @@ impl OpenLesson {
         &self.step().task
     }
 
-    /// The step's key in the list of solved steps: `LESSON/STEP`. For an external lesson, it
-    /// contains the URL.
+    /// The step's key in the list of solved steps: `LESSON/STEP`.
     pub(crate) fn step_key(&self) -> String {
         self.step_key_of(self.step())
     }
 
     pub(crate) fn step_key_of(&self, step: &Step) -> String {
-        format!("{}/{}", self.name, step.id)
+        match self.name.is_empty() {
+            true => file_step_key(&self.lesson, step),
+            false => format!("{}/{}", self.name, step.id),
+        }
     }
 
     /// For each step that counts towards progress, whether it is in `done`.

@@ -25,9 +25,11 @@ pub(crate) const COMPARISON_LINK: &str = "See the full comparison";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const FILE_NOT_IN_LINK: &str =
-    "The lesson file is not in this link. Choose “Open a lesson file” at the bottom of this page.";
+    "The lesson file is not in this link. Choose “Open a lesson file” in the list of lessons.";
 pub(crate) const FILE_UNREADABLE: &str = "The file could not be read.";
 
+pub(crate) const SOLVED: &str = "Solved";
+pub(crate) const NOT_SOLVED: &str = "Not solved";
 pub(crate) const STEPS: &str = "Steps";
 pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
 pub(crate) const PREPARING: &str = "Preparing the cluster…";

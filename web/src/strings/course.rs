@@ -8,6 +8,7 @@ pub(crate) const ABOUT: &str =
     "Each step asks a question, and you find the answer on the cluster. No account needed.";
 pub(crate) const START: &str = "Start here";
 pub(crate) const PLAY: &str = "Play the story";
+pub(crate) const CONTINUE: &str = "Continue the story";
 pub(crate) const DONE: &str = "Done";
 pub const OTHER_LESSONS: &str = "Other lessons";
 pub(crate) const FILES: &str = "Your files";

@@ -22,6 +22,8 @@ pub const RUN_CODE: &str = "Run the students' code";
 pub const RUN_CODE_HINT: &str = "Code runs only after this click, in an interpreter with no access \
                               to the network or this site's storage.";
 pub const CSV: &str = "Export CSV";
+pub const NOT_KEPT: &str = "These files are too large for this tab's storage, or it is blocked. \
+                            Export the CSV before you reload or leave this page.";
 pub const CLEAR: &str = "Remove all files";
 pub const TABLE_CAPTION: &str = "Click an answer to see its replay.";
 pub const NAME: &str = "Student";
@@ -111,11 +113,10 @@ pub fn mark_label(mark: Grade) -> &'static str {
     }
 }
 
-/// The label of a cell's mark. Submitted code that never passed is shown as "unfinished" rather
-/// than "not attempted", even before the grader has run it.
+/// The label of a cell's mark. A lone prediction is "unfinished" rather than "not attempted".
 pub fn cell_label(cell: &Cell, outcomes: &Outcomes) -> &'static str {
     match cell.grade(outcomes) {
-        Grade::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
+        Grade::NotDone if cell.work.prediction.is_some() => "unfinished",
         mark => mark_label(mark),
     }
 }
@@ -153,11 +154,14 @@ pub fn remarks(row: &Row) -> String {
 
 /// Why a cell has its mark.
 pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
+    if cell.work.is_aided() && cell.grade(outcomes) == Grade::Failed {
+        return "Not solved unaided: the solution was shown, or the run came from a link.".into();
+    }
     let Some(outcome) = cell.outcome(outcomes) else {
         return match () {
             () if cell.is_unknown => "The file is unreadable, or this site does not have the task.",
             () if !cell.work.solved && cell.work.code().is_some() => {
-                "The code has not passed for the student, and has not been run here yet."
+                "The code has not passed its tests yet."
             }
             () if cell.check.is_some() => "The answer has not been checked yet.",
             () if cell.work.solved => "Marked as solved, but the file has no run to replay.",
@@ -211,7 +215,7 @@ pub fn describe_submission(
         (Some(StudentAnswer::Run(_)), Some(outcome)) if outcome.run.is_some() => {
             submission::describe_run(outcome)
         }
-        _ if cell.grade(outcomes) == Grade::NotDone && cell.check.is_none() => {
+        _ if cell.grade(outcomes) == Grade::NotDone => {
             let did = cell.work.prediction.map_or("Not attempted.", |_| "Made only a prediction.");
             return (did.to_owned(), None);
         }
@@ -219,7 +223,7 @@ pub fn describe_submission(
     };
     let flaw = match outcome.map(|outcome| &outcome.finding) {
         Some(ReplayVerdict::Solved) if !cell.work.is_failed_attempt() => None,
-        Some(ReplayVerdict::Missed(goal)) if !cell.is_other_release => {
+        Some(ReplayVerdict::Missed(goal)) if !cell.is_other_release && !cell.work.is_aided() => {
             Some(format!("Missed: {goal}"))
         }
         _ => Some(reason(cell, outcomes)),
@@ -265,7 +269,7 @@ pub fn answer(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<Strin
             moves.iter().map(|name| submission::move_label(name, column.task.as_ref())).collect()
         }
         StudentAnswer::Run(_) => {
-            cell.outcome(outcomes)?.actions.iter().map(submission::action_line).collect()
+            cell.outcome(outcomes)?.actions.iter().map(submission::describe_action).collect()
         }
     };
     let text = lines.join("\n");

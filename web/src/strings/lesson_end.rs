@@ -11,6 +11,7 @@ pub(crate) const TRY_STEP: &str = "Try this step";
 pub(crate) const NO_PREDICTION: &str = "No prediction";
 pub(crate) const REVISIT: &str = "Revisit";
 pub(crate) const STEPS: &str = "In this lesson";
+pub(crate) const UNSOLVED_STEPS: &str = "Left to solve";
 pub(crate) const START_NEXT: &str = "Start the next lesson";
 
 /// Formats the number of unsolved steps. The total is omitted, because discovery steps have

@@ -75,9 +75,18 @@ pub(super) fn move_label(name: &str, task: Option<&Task>) -> String {
     moves.iter().find(|it| it.name == name).map_or_else(|| name.to_owned(), label)
 }
 
-/// Describes an action in full, as a line of a list.
-pub(super) fn action_line(taken: &StudentAction) -> String {
-    capitalize(action_phrase(taken, false))
+/// Describes an action in full, as an item of a list. A command's input follows it, indented.
+pub(super) fn describe_action(taken: &StudentAction) -> String {
+    let phrase = capitalize(action_phrase(taken, false));
+    let lines = input_lines(&taken.action).iter();
+    lines.fold(phrase, |text, line| format!("{text}\n    {line}")).trim_end().to_owned()
+}
+
+fn input_lines(action: &Action) -> &[String] {
+    match action {
+        Action::Exec { input: Some(lines), .. } => lines,
+        _ => &[],
+    }
 }
 
 fn truncated_list(mut phrases: Vec<String>, more: fn(u64) -> String) -> String {
@@ -100,7 +109,9 @@ fn action_phrase(StudentAction { action, leader }: &StudentAction, is_brief: boo
     match action {
         Action::Exec { line, node: target, .. } => {
             let place = target.map(|it| format!(" on {}", node(it))).unwrap_or_default();
-            format!("ran “{}”{place}", ellipsize(line, command_max))
+            let input = input_lines(action).iter().filter(|it| is_brief && !it.is_empty());
+            let command = input.fold(line.clone(), |text, line| format!("{text} {line}"));
+            format!("ran “{}”{place}", ellipsize(&command, command_max))
         }
         Action::Crash(n) => format!("crashed {}", who(n)),
         Action::Kill(n) => format!("killed {}", who(n)),

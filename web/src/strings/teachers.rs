@@ -44,6 +44,14 @@ pub(crate) fn bad_file_reason(file: BadFile) -> &'static str {
     }
 }
 
+pub(crate) fn claim_progress_prompt(title: &str, steps: &[&str]) -> String {
+    format!(
+        "An earlier version of this site saved progress without the name of its lesson file. Did \
+         you solve these steps in “{title}”?\n\n{}",
+        steps.join("\n")
+    )
+}
+
 pub(crate) fn solved_steps(count: usize) -> String {
     let steps = super::plural(count as u64, "solved step");
     format!("This file claims {steps}. Nothing was checked. Your own progress is unchanged.")

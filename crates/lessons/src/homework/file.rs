@@ -22,7 +22,8 @@ pub struct Submission {
     pub tasks: BTreeMap<String, TaskWork>,
 }
 
-/// A student's work on one task. The browser stores it in the same form.
+/// A student's work on one task. The browser stores it in the same form. The default holds the
+/// values of fields that a file omits; new work starts from [`TaskWork::unstarted`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TaskWork {
@@ -36,6 +37,10 @@ pub struct TaskWork {
     /// answer. Releases up to 0.6.0 stored work only after the step had ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_prediction_open: bool,
+    /// Whether the student has viewed the solution or continued a linked run, and has not solved
+    /// the task unaided since. See [`TaskWork::is_aided`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_used_aid: bool,
     /// The solution, or else the latest attempt.
     pub answer: Option<StudentAnswer>,
 }
@@ -49,7 +54,7 @@ pub enum StudentAnswer {
     Code(String),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BadFile {
     /// The file is valid JSON, but not a homework file.
     NotHomework,
@@ -59,7 +64,7 @@ pub enum BadFile {
 }
 
 /// Why a file in a ZIP archive is omitted from the grading table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SkipReason {
     NotHomework,
     /// The file is itself a ZIP archive.
@@ -104,6 +109,10 @@ impl Submission {
 }
 
 impl TaskWork {
+    pub fn unstarted() -> TaskWork {
+        TaskWork { is_prediction_open: true, ..TaskWork::default() }
+    }
+
     /// Records a solution. An earlier solution from the same release is kept if it has fewer moves.
     pub fn record_solution(&mut self, answer: StudentAnswer, release: String) {
         if let (Some(StudentAnswer::Moves(old)), StudentAnswer::Moves(new)) =
@@ -115,6 +124,12 @@ impl TaskWork {
             return;
         }
         (self.solved, self.release, self.answer) = (true, release, Some(answer));
+        self.has_used_aid = false;
+    }
+
+    /// Records that the student has viewed the solution or continued a linked run.
+    pub fn record_aid(&mut self) {
+        self.has_used_aid = !self.solved;
     }
 
     /// Records an attempt that has not solved the task. It never replaces a solution.
@@ -132,8 +147,19 @@ impl TaskWork {
         }
     }
 
+    /// Whether the task is unsolved although the student had the solution or a linked run. Older
+    /// files lack `has_used_aid`; in them, such a step has ended without an answer.
+    pub fn is_aided(&self) -> bool {
+        !self.solved && (self.has_used_aid || !self.is_prediction_open && self.answer.is_none())
+    }
+
+    /// Whether the student has done more than predict.
+    pub fn is_attempted(&self) -> bool {
+        self.solved || self.answer.is_some() || self.is_aided()
+    }
+
     /// Whether the work is a run or a list of moves that the student's browser did not accept as a
-    /// solution. Code never counts as failed, because an untested draft can be correct.
+    /// solution. This excludes code, because an untested draft can be correct.
     pub fn is_failed_attempt(&self) -> bool {
         !self.solved && matches!(self.answer, Some(StudentAnswer::Run(_) | StudentAnswer::Moves(_)))
     }

@@ -41,6 +41,15 @@ impl Homework {
     /// # Errors
     /// Fails unless the link is complete and in this format version.
     pub fn from_link(link: &str) -> Result<Homework, BadLink> {
+        let homework = Homework::draft_from_link(link)?;
+        if homework.tasks.is_empty() { Err(BadLink::Corrupt) } else { Ok(homework) }
+    }
+
+    /// Like [`Homework::from_link`], but accepts homework that has no tasks yet.
+    ///
+    /// # Errors
+    /// Fails unless the link is complete and in this format version.
+    pub fn draft_from_link(link: &str) -> Result<Homework, BadLink> {
         let fields = link.trim().rsplit('#').next().unwrap_or_default();
         let mut homework = Homework::default();
         let mut version = None;
@@ -56,7 +65,7 @@ impl Homework {
             }
         }
         match version {
-            Some(VERSION) if !homework.tasks.is_empty() => Ok(homework),
+            Some(VERSION) => Ok(homework),
             Some(version) if version > VERSION => Err(BadLink::NewerFormat),
             _ => Err(BadLink::Corrupt),
         }

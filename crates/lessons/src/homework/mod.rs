@@ -14,10 +14,16 @@ pub mod link;
 pub mod replay;
 pub mod table;
 
+use crc32c::crc32c;
+
+use crate::lesson::{Lesson, Step, plain_text};
+
 /// The maximum number of characters of a name or a title.
 pub const NAME_MAX: usize = 80;
 /// The maximum number of characters of a file's path.
 const PATH_MAX: usize = 1_000;
+/// The start of the `LESSON` part of a step key, for a lesson from a file.
+pub const FILE_LESSON_PREFIX: &str = "file ";
 
 /// Whether a character is whitespace, a control character or a bidirectional text control.
 fn is_invisible(character: char) -> bool {
@@ -37,6 +43,16 @@ pub fn sanitize_path(path: &str) -> String {
 pub fn sanitize_name(name: &str) -> String {
     let short: String = name.trim().chars().take(NAME_MAX).collect();
     short.split(is_invisible).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+/// The step key in a lesson from a file, which has neither a name nor a URL. It depends on the
+/// lesson's title and on what the step asks for, so progress survives other edits of the file.
+/// Browsers store these keys, so they must not change between releases.
+pub fn file_step_key(lesson: &Lesson, step: &Step) -> String {
+    let goals = step.task.goals.iter().map(|goal| plain_text(&goal.say));
+    let code = step.task.exercise.iter().map(|exercise| exercise.code.clone());
+    let checksum = crc32c(goals.chain(code).collect::<String>().as_bytes());
+    format!("{FILE_LESSON_PREFIX}{} {checksum:08x}/{}", sanitize_name(&lesson.title), step.id)
 }
 
 /// Splits `LESSON/STEP` into its two parts. The lesson can be a URL.

@@ -57,7 +57,7 @@ pub struct ReplayOutcome {
     pub run: Option<String>,
 }
 
-/// An action that the student took.
+/// An action that the student took. A command includes the lines that were typed into it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StudentAction {
     pub action: Action,
@@ -217,11 +217,11 @@ async fn replay_run(
         };
         let leader = play::leader(&local_lab.state().await?);
         replay.replay_action(&action).await?;
-        actions.extend(student_actions(&action, leader));
+        list_action(&mut actions, &action, leader);
     }
     // The table also lists what the student did after solving the task.
     let leader = play::leader(&local_lab.state().await?);
-    actions.extend(script.actions().flat_map(|action| student_actions(action, leader)));
+    script.actions().for_each(|action| list_action(&mut actions, action, leader));
     // The replay may detect each goal slightly later than the web UI did.
     replay.advance_to(script.end() + grace).await?;
     let finding = match verdict_from_progress(task, &replay.progress) {
@@ -241,12 +241,20 @@ fn visible(settings: &Settings) -> Settings {
     Settings { leader: None, successors: Vec::new(), tuning, ..settings.clone() }
 }
 
-fn student_actions(action: &Action, leader: Option<NodeNumber>) -> Vec<StudentAction> {
-    let taken = |action: &Action| StudentAction { action: action.clone(), leader };
+fn list_action(list: &mut Vec<StudentAction>, action: &Action, leader: Option<NodeNumber>) {
     match action {
-        Action::Burst(commands) => commands.iter().map(taken).collect(),
-        Action::Input { .. } | Action::Interrupt { .. } => Vec::new(),
-        action => vec![taken(action)],
+        Action::Burst(commands) => commands.iter().for_each(|it| list_action(list, it, leader)),
+        Action::Input { id: command, line: Some(line) } => {
+            let input = list.iter_mut().rev().find_map(|taken| match &mut taken.action {
+                Action::Exec { id, input, .. } if id == command => Some(input),
+                _ => None,
+            });
+            if let Some(input) = input {
+                input.get_or_insert_default().push(line.clone());
+            }
+        }
+        Action::Input { line: None, .. } | Action::Interrupt { .. } => {}
+        action => list.push(StudentAction { action: action.clone(), leader }),
     }
 }
 

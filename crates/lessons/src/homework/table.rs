@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::file::{BadFile, StudentAnswer, Submission, TaskWork};
 use super::link::Homework;
 use super::replay::{ReplayOutcome, ReplayVerdict};
@@ -16,7 +18,7 @@ pub struct Column {
     pub task: Option<Task>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmittedFile {
     /// The file name, or the full path within the archive for a file from a ZIP.
     pub name: String,
@@ -24,7 +26,7 @@ pub struct SubmittedFile {
 }
 
 /// An answer to check. Identical answers from several students are checked only once.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AnswerCheck {
     pub step_key: String,
     pub variant: Option<u64>,
@@ -85,7 +87,7 @@ pub struct Table {
 impl Cell {
     fn new(column: &Column, work: TaskWork, variant: Option<u64>, release: &str) -> Cell {
         let Some(task) = &column.task else {
-            return Cell { is_unknown: work.solved, work, ..Cell::default() };
+            return Cell { is_unknown: work.is_attempted(), work, ..Cell::default() };
         };
         let variant = variant.filter(|_| task.incident.is_some());
         let (step_key, is_other_release) = (column.step_key.clone(), work.release != release);
@@ -112,6 +114,7 @@ impl Cell {
             // reach the goals.
             _ if self.work.is_failed_attempt() => Grade::Failed,
             None if self.work.solved => Grade::Claimed,
+            None if self.work.is_attempted() => Grade::Failed,
             None => Grade::NotDone,
             Some(ReplayVerdict::Solved) => Grade::Checked,
             Some(ReplayVerdict::WithoutMoves) => Grade::Claimed,
@@ -154,11 +157,12 @@ impl Row {
         let name = content.map_or(&file.name, |content| &content.name).clone();
         let cell = |column: &Column| match content {
             Ok(content) if remark != Some(Remark::NeedsLink) => {
-                let work = content.tasks.get(&column.step_key).cloned().unwrap_or_default();
+                let work = content.tasks.get(&column.step_key).cloned();
+                let work = work.unwrap_or_else(TaskWork::unstarted);
                 let variant = homework.map(|it| it.student_id(&name).variant(&column.step_key));
                 Cell::new(column, work, variant, release)
             }
-            _ => Cell { is_unknown: true, ..Cell::default() },
+            _ => Cell { is_unknown: true, work: TaskWork::unstarted(), ..Cell::default() },
         };
         let cells = columns.iter().map(cell).collect();
         Row { name, file: file.name.clone(), remarks: Vec::from_iter(remark), cells }

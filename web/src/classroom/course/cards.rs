@@ -3,6 +3,7 @@
 use coracle_lessons::lesson::Entry;
 use yew::prelude::*;
 
+use crate::classroom::reading::Reading;
 use crate::components::progress::{self, StepProgress};
 use crate::icon::icon;
 use crate::library::load;
@@ -14,34 +15,35 @@ pub(super) struct LessonProgress<'a> {
     pub(super) entry: &'a Entry,
     /// For each step that counts towards progress, whether it is solved.
     solved: Vec<bool>,
-    /// Whether the lesson has no tasks, and the visitor has read it to the end.
-    is_read: bool,
+    reading: Reading,
 }
 
 impl<'a> LessonProgress<'a> {
-    pub(super) fn new(
-        entry: &'a Entry,
-        done: &[SolvedStep],
-        read: &[String],
-    ) -> LessonProgress<'a> {
+    pub(super) fn new(entry: &'a Entry, done: &[SolvedStep]) -> LessonProgress<'a> {
         let is_solved = |(step, _): &(String, String)| {
             done.iter().any(|solved| solved.lesson_and_step() == (&entry.id, step))
         };
-        let is_read = entry.steps.is_empty() && read.contains(&entry.id);
-        LessonProgress { entry, solved: entry.steps.iter().map(is_solved).collect(), is_read }
+        let reading =
+            if entry.steps.is_empty() { Reading::stored(&entry.id) } else { Reading::NotStarted };
+        LessonProgress { entry, solved: entry.steps.iter().map(is_solved).collect(), reading }
     }
 
-    /// Whether some of the lesson's steps are solved, but not all.
+    /// Whether some of the lesson's steps are solved or read, but not all.
     pub(super) fn is_started(&self) -> bool {
-        self.solved.contains(&true) && self.solved.contains(&false)
+        matches!(self.reading, Reading::At(_))
+            || self.solved.contains(&true) && self.solved.contains(&false)
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.is_read || self.solved.contains(&true) && !self.solved.contains(&false)
+        self.reading == Reading::Finished
+            || self.solved.contains(&true) && !self.solved.contains(&false)
     }
 
-    /// The link to the lesson, or to its first unsolved step if the visitor has started it.
+    /// The link to the lesson, or to the step at which the visitor continues it.
     pub(super) fn link(&self) -> String {
+        if let Reading::At(step) = &self.reading {
+            return load::link(&self.entry.id, step);
+        }
         let next =
             self.solved.iter().position(|is_solved| !is_solved).filter(|_| self.is_started());
         load::link(&self.entry.id, next.map_or("", |step| &self.entry.steps[step].0))

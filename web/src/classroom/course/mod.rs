@@ -17,13 +17,11 @@ use yew::prelude::*;
 
 use self::cards::LessonProgress;
 use super::actions::{HEADING_ID, use_classroom};
-use super::reading;
 use super::report::{self, ProgressFilePanel};
+use super::{lesson_file, load_errors};
 use crate::components::progress::{self, StepProgress};
 use crate::control::use_slice;
-use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::library::load::link;
 use crate::strings::classroom;
 use crate::strings::course::{self as strings, Track};
 
@@ -35,9 +33,8 @@ pub(super) fn Course() -> Html {
     let (course, done) = use_slice((), |state, ()| {
         (state.classroom.course.clone(), state.classroom.solved_steps.clone())
     });
-    let read = reading::read_lessons();
     let all: Vec<LessonProgress> =
-        course.iter().map(|entry| LessonProgress::new(entry, &done, &read)).collect();
+        course.iter().map(|entry| LessonProgress::new(entry, &done)).collect();
     let current = all.iter().find(|lesson| lesson.is_started());
     let finished = all.iter().filter(|lesson| lesson.is_finished()).count();
     let track = |name: &str| {
@@ -51,7 +48,7 @@ pub(super) fn Course() -> Html {
                     <h2 id={HEADING_ID} tabindex="-1">{ strings::TITLE }</h2>
                     <p class="lead">{ strings::ABOUT }</p>
                     <p class="hero-progress">
-                        if finished > 0 || !done.is_empty() {
+                        if finished > 0 || current.is_some() {
                             { strings::lessons_completed(finished, all.len()) }
                         }
                         if let Some(lesson) = current {
@@ -81,8 +78,9 @@ fn first_lesson_card(lesson: &LessonProgress) -> Html {
                 <h3>{ &entry.title }</h3>
                 <p>{ &entry.about }</p>
                 <p class="actions">
-                    <a class="button primary" href={link(&entry.id, "")} data-testid="lesson-link">
-                        { icon(Icon::Play) }{ strings::PLAY }
+                    <a class="button primary" href={lesson.link()} data-testid="lesson-link">
+                        { icon(Icon::Play) }
+                        { if lesson.is_started() { strings::CONTINUE } else { strings::PLAY } }
                     </a>
                     <span class="faint">{ strings::minutes(entry.minutes) }</span>
                     if lesson.is_finished() {
@@ -157,14 +155,17 @@ fn FileControls() -> Html {
     let control = use_classroom();
     let has_progress = use_slice((), |state, ()| !state.classroom.solved_steps.is_empty());
     let progress = report::buttons(&control, has_progress);
+    let problems = use_state(Vec::new);
+    let setter = problems.setter();
     let open = Callback::from(move |event: Event| {
-        let control = control.clone();
+        let (control, setter) = (control.clone(), setter.clone());
         spawn_local(async move {
-            match dom::read_selected_file(event).await {
-                Some(text) => control.open_file(text),
-                None => control.store.show_notice(classroom::FILE_UNREADABLE),
-            }
+            setter.set(lesson_file::open(&control, event).await.err().unwrap_or_default());
         });
+    });
+    let report = use_node_ref();
+    use_effect_with((report.clone(), (*problems).clone()), |(report, _)| {
+        report.cast::<web_sys::Element>().inspect(|report| report.scroll_into_view());
     });
     html! {
         <section class="course-files" aria-label={strings::FILES}>
@@ -177,6 +178,9 @@ fn FileControls() -> Html {
                 </label>
                 { progress }
             </p>
+            if !problems.is_empty() {
+                <div class="report" ref={report}>{ load_errors("h3", &problems) }</div>
+            }
             <ProgressFilePanel />
         </section>
     }
