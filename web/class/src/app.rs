@@ -2,7 +2,7 @@
 
 use coracle_lessons::homework::link::Homework;
 use coracle_web::class::{NavItem, nav_links};
-use coracle_web::dom::url;
+use coracle_web::dom::{self, url};
 use coracle_web::strings::{homework as strings, node_quiz};
 use coracle_web::widgets::logo;
 use yew::prelude::*;
@@ -30,6 +30,8 @@ pub(crate) fn App() -> Html {
     let fragment =
         Some(url::fragment()).filter(|it| !it.is_empty()).unwrap_or(ASSIGN_FRAGMENT.into());
     let view = fragment.split(['&', '=']).next().unwrap_or_default();
+    // Changing the fragment keeps the scroll position, which belongs to the previous view.
+    use_effect_with(view.to_owned(), |_| dom::window().scroll_to_with_x_and_y(0.0, 0.0));
     let sheet = |content: Html| html! { <main class="sheet">{ content }</main> };
     let content = match (view, Homework::from_link(&fragment)) {
         (QUIZ_FRAGMENT, _) => sheet(html! { <Quiz round={parse_round(&fragment)} /> }),

@@ -73,8 +73,9 @@ pub(super) fn Story(props: &Props) -> Html {
                         { icon(Icon::Restart) }
                     </button>
                 }
-                <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
-                    { icon(Icon::Back) }{ classroom::BACK }
+                <button class="back" data-testid="back" disabled={number == 1}
+                    onclick={turn(false)}>
+                    { icon(Icon::Back) }<span>{ classroom::BACK }</span>
                 </button>
                 { next_button(open, turn(true)) }
             </nav>
