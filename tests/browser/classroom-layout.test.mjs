@@ -5,9 +5,9 @@ import { clarity } from "./clarity.mjs";
 import { drop } from "./class.mjs";
 import { LONG, assert, ready } from "./harness.mjs";
 import { hidden } from "./layouts.mjs";
-import { allLessons, state } from "./learner.mjs";
+import { allLessons, begin, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite } from "./tabs.mjs";
+import { openPage, openSite } from "./tabs.mjs";
 import { settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -98,3 +98,11 @@ for (const [width, height, options] of [[320, 568, {}], [390, 720, LONG], [1280,
     assert.deepEqual(problems, []);
   });
 }
+
+test("a long goal leaves room for the ring and the logs at 320 × 568", async (t) => {
+  const page = await openPage(t, "#course", { viewport: { width: 320, height: 568 }, reducedMotion: "reduce" });
+  for (const [lesson, step] of [["raft-logs", "conflict"], ["challenges", "ten-terms"]]) {
+    await begin(page, lesson, step, { pause: false });
+    assert.deepEqual([...(await clarity(page, `320-${step}`)), ...(await hidden(page, [[css.STEP_NAVIGATION]]))], []);
+  }
+});

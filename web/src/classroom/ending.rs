@@ -220,7 +220,9 @@ fn step_list(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     let item = |step: &Step| {
         html! {
             <li>
-                if step.task.is_solvable() { { progress::task_marker(open.has_solved(step, done)) } }
+                if step.task.is_solvable() {
+                    { progress::task_marker(open.has_solved(step, done)) }
+                }
                 <a href={link(&open.name, &step.id)}>{ &step.title }</a>
             </li>
         }
