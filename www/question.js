@@ -55,19 +55,20 @@ const start = async () => {
   Object.assign(frame, { src, title: "The live cluster", inert: true });
   find(".screen").insertBefore(frame, status);
   await new Promise((loaded) => frame.addEventListener("load", loaded, { once: true }));
-  const inner = frame.contentDocument;
-  if (releaseOf(inner) !== release) throw new Error("the host has another release by now");
   while (!("coracle" in frame.contentWindow)) {
-    if (!inner.getElementById("problem").hidden) throw new Error("the laboratory has failed");
+    // The frame can reload itself (release.js).
+    const inner = frame.contentDocument;
+    if (inner.getElementById("problem")?.hidden === false) throw new Error("the laboratory has failed");
     // The button is disabled until frame.js has run, which can be after the frame's `load` event.
     inner.getElementById("begin")?.click();
     await new Promise((later) => setTimeout(later, 50));
   }
+  if (releaseOf(frame.contentDocument) !== release) throw new Error("the host has another release by now");
   const { coracle } = /** @type {any} */ (frame.contentWindow);
   await coracle.ready;
   await coracle.pause();
   const changes = { subtree: true, childList: true, attributeFilter: ["data-state", "data-step"] };
-  new MutationObserver(observe).observe(inner.body, changes);
+  new MutationObserver(observe).observe(frame.contentDocument.body, changes);
 };
 
 /** @type {() => Promise<boolean>} */
