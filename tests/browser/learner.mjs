@@ -13,7 +13,7 @@ const FIRST_CLIENT = 11;
 /// Commands that end with Ctrl-C only.
 const RUNS_ON = /^(watch|lock|elect|lease keep-alive)/;
 /// The keys of actions on a node (`web/src/cluster_view/shortcuts.rs`).
-const KEYS = { crash: "c", restart: "c", isolate: "i", transfer: "l" };
+const KEYS = { crash: "Alt+c", restart: "Alt+c", isolate: "Alt+i", transfer: "Alt+l" };
 
 /// The lessons of the site, with all their steps.
 export async function allLessons() {
