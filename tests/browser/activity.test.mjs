@@ -49,7 +49,7 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await shows(page, "plan", "create 12 keys");
   await page.evaluate(() => location.assign("#charts&seconds=3600"));
   await shows(page, "events", `12 keys under ${prefix} were deleted in revision 3 by 127.0.0.1`);
-  await shows(page, "marker", "12 keys deleted");
+  await page.getByTestId("marker").filter({ hasText: "12 keys deleted", visible: true }).waitFor();
   await page.getByRole("link", { name: "Store" }).press("Enter");
   await shows(page, "chart", /^Database size.*ada \d.* [kM]B0\d.* [kM]Bada$/);
   assert.match(page.url(), /#charts&seconds=3600&tab=store$/);

@@ -8,10 +8,21 @@ use super::events::event_icon;
 use crate::browser;
 use crate::strings::charts as text;
 
-/// Events within this percentage of the axis share a marker.
-const MERGE_DISTANCE_PERCENT: f64 = 4.0;
+/// The markers are rendered for three widths of the axis, and the style sheet shows one set.
+const LAYOUTS: [Layout; 3] = [
+    Layout { class: "markers-wide", merge_percent: 4.0 },
+    Layout { class: "markers-medium", merge_percent: 10.0 },
+    Layout { class: "markers-narrow", merge_percent: 22.0 },
+];
 /// How far the first and the last marker's label may extend beyond the axis, in percent.
 const OVERHANG_PERCENT: (f64, f64) = (10.0, 3.0);
+
+#[derive(Clone, Copy)]
+struct Layout {
+    class: &'static str,
+    /// Events within this percentage of the axis share a marker, so that markers do not overlap.
+    merge_percent: f64,
+}
 
 struct Marker<'a> {
     /// The highest-priority event of those that share the marker.
@@ -34,15 +45,17 @@ fn priority(event: &TimelineEvent) -> u8 {
 }
 
 /// Groups nearby events into markers, sorted from left to right.
-fn group_into_markers<'a>(axis: Axis, events: &[&'a TimelineEvent]) -> Vec<Marker<'a>> {
+fn group_into_markers<'a>(
+    layout: Layout,
+    axis: Axis,
+    events: &[&'a TimelineEvent],
+) -> Vec<Marker<'a>> {
     let mut events = events.to_vec();
     events.sort_by_key(|event| priority(event));
     let mut markers = Vec::<Marker>::new();
     for event in events {
         let x_percent = axis.x_percent(event.at_ms);
-        match markers
-            .iter_mut()
-            .find(|it| (it.x_percent - x_percent).abs() < MERGE_DISTANCE_PERCENT)
+        match markers.iter_mut().find(|it| (it.x_percent - x_percent).abs() < layout.merge_percent)
         {
             Some(near) => near.other_event_count += 1,
             None => markers.push(Marker { event, other_event_count: 0, x_percent }),
@@ -54,7 +67,8 @@ fn group_into_markers<'a>(axis: Axis, events: &[&'a TimelineEvent]) -> Vec<Marke
 
 /// The midpoint of the widest gap between marker lines, in percent.
 pub(super) fn widest_gap_center(axis: Axis, events: &[&TimelineEvent]) -> f64 {
-    let lines = group_into_markers(axis, events).into_iter().map(|marker| marker.x_percent);
+    let lines =
+        group_into_markers(LAYOUTS[0], axis, events).into_iter().map(|marker| marker.x_percent);
     let edges: Vec<f64> = [0.0].into_iter().chain(lines).chain([100.0]).collect();
     let widest = edges.windows(2).max_by(|a, b| (a[1] - a[0]).total_cmp(&(b[1] - b[0])));
     widest.map_or(50.0, |gap| gap[0].midpoint(gap[1]))
@@ -63,7 +77,11 @@ pub(super) fn widest_gap_center(axis: Axis, events: &[&TimelineEvent]) -> f64 {
 /// Renders the markers. Each label extends up to halfway to its neighbours, and is truncated to
 /// fit. Screen readers use the event list instead.
 pub(super) fn render(axis: Axis, events: &[&TimelineEvent]) -> Html {
-    let markers = group_into_markers(axis, events);
+    LAYOUTS.into_iter().map(|layout| render_layout(layout, axis, events)).collect()
+}
+
+fn render_layout(layout: Layout, axis: Axis, events: &[&TimelineEvent]) -> Html {
+    let markers = group_into_markers(layout, axis, events);
     let marker_html = |(index, marker): (usize, &Marker)| {
         let Marker { event, other_event_count, x_percent } = *marker;
         let halfway = |other: &Marker| x_percent.midpoint(other.x_percent);
@@ -88,7 +106,11 @@ pub(super) fn render(axis: Axis, events: &[&TimelineEvent]) -> Html {
             </>
         }
     };
-    html! { <div aria-hidden="true">{ for markers.iter().enumerate().map(marker_html) }</div> }
+    html! {
+        <div class={layout.class} aria-hidden="true">
+            { for markers.iter().enumerate().map(marker_html) }
+        </div>
+    }
 }
 
 #[cfg(test)]
@@ -106,7 +128,7 @@ mod tests {
         ];
         let axis = Axis { from: 0, until: 1_000, step: 10 };
         assert_eq!(widest_gap_center(axis, &events), 25.5);
-        let found = group_into_markers(axis, &events);
+        let found = group_into_markers(LAYOUTS[0], axis, &events);
         let found: Vec<_> =
             found.iter().map(|it| (it.event.kind.name(), it.other_event_count)).collect();
         assert_eq!(found, [("election", 2), ("compaction", 0)]);
