@@ -143,12 +143,13 @@ export class Tab {
     await this.send("input.performActions", { context: this.context, actions: [source] });
   }
 
-  /// Clicks the middle of what the selector finds first, once it is there.
+  /// Clicks the middle of what the selector finds first, or of its first line, once it is there.
   async click(selector) {
     const found = `document.querySelector(${JSON.stringify(selector)})`;
     const { x, y } = await this.until(`${found} && (() => {
-      const box = ${found}.getBoundingClientRect();
-      return { x: Math.round(box.x + box.width / 2), y: Math.round(box.y + box.height / 2) };
+      ${found}.scrollIntoView({ block: "nearest" });
+      const [box] = ${found}.getClientRects();
+      return box && { x: Math.round(box.x + box.width / 2), y: Math.round(box.y + box.height / 2) };
     })()`);
     await this.act("pointer", [
       { type: "pointerMove", x, y },

@@ -237,7 +237,7 @@ test("Write and Read avoid an isolated node, and a command that fails there says
   assert.deepEqual(asked, Array(2).fill(leader(await lab(page).state()).id));
 
   for (const [at, line] of ["put x 9", "get x", "get x --consistency=s", "get --wrong"].entries()) {
-    await type(page, line);
+    await type(page, line, 1);
     await comes(ended(at + 3));
   }
   const cause = "Node 1 had no majority: it reached only 1 of 3 voters.";
