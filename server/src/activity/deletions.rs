@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use coracle_core::mvcc::{DeletionScan, DeletionStatus};
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
+use coracle_ctl::prefix_range;
 
 use super::history::History;
-use crate::console::prefix_range;
 
 /// Limits the CPU time of one update. Each step visits about a thousand keys.
 const MAX_STEPS: usize = 64;
@@ -22,7 +22,13 @@ impl DeletionTracker {
         let deletions = history.lock().outstanding_deletions();
         let mut steps = 0;
         for deletion in deletions {
-            let start = || DeletionScan::new(deletion.revision, prefix_range(&deletion.prefix));
+            let start = || {
+                let (from, end) = prefix_range(&deletion.prefix);
+                DeletionScan::new(
+                    deletion.revision,
+                    (from.into(), (end != [0]).then(|| end.into())),
+                )
+            };
             let mut scan = scans.remove(&deletion.revision).unwrap_or_else(start);
             let mut status = DeletionStatus::Scanning;
             while status == DeletionStatus::Scanning && steps < MAX_STEPS {

@@ -241,7 +241,7 @@ pub(super) fn edit_txn(edits: &[Edit]) -> TxnRequest {
 }
 
 /// The range of keys that start with `prefix`.
-pub(crate) fn prefix_range(prefix: &[u8]) -> Interval {
+pub(super) fn prefix_range(prefix: &[u8]) -> Interval {
     let end = prefix.iter().rposition(|byte| *byte < u8::MAX);
     let end = end.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat().into());
     // Use the smallest key, because a request with an empty key is invalid.

@@ -44,7 +44,6 @@ use tokio::sync::Mutex;
 
 use self::assets::WebAssets;
 pub(crate) use self::cluster::MemberReporter;
-pub(crate) use self::keys::prefix_range;
 use self::site::{RouteCall, RouteError, Site};
 use crate::audit::{FinishedCall, Operations};
 use crate::config::Config;

@@ -22,6 +22,7 @@ use crate::laboratory::scenarios::{self, SCENARIO_PREFIX};
 use crate::library::load::Route;
 use crate::model::ClusterRole;
 use crate::state::Msg;
+use crate::state::clusters::loses_writes_on_unload;
 use crate::state::confirmation::{Confirmation, Loss};
 use crate::strings::permalinks;
 
@@ -80,15 +81,17 @@ pub(super) fn follow(control: &Controller) -> [dom::Listener; 2] {
         spawn_local(async move { open(&control) });
     });
     let store = control.store.clone();
-    [on_navigation, dom::confirm_unload(move || store.read().loses_writes_on_unload())]
+    [on_navigation, dom::confirm_unload(move || store.get(loses_writes_on_unload))]
 }
 
 fn open(control: &Controller) {
     let destination = Destination::current();
-    let unsaved = control.store.get(|it| it.unsaved_guest().map(str::to_owned));
+    let unsaved = control.store.get(|it| it.clusters.unsaved_guest().map(str::to_owned));
     match unsaved.filter(|_| destination.role() == ClusterRole::Guest) {
         None => replace(control, destination),
-        Some(address) if address == url::fragment() && !control.store.read().is_guest() => {
+        Some(address)
+            if address == url::fragment() && !control.store.read().clusters.is_guest() =>
+        {
             resume(control, ClusterRole::Guest)
         }
         Some(address) => {

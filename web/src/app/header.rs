@@ -58,8 +58,8 @@ pub(crate) fn Header() -> Html {
 
 /// Why the cluster is not saved, unless that is the visitor's choice or nothing of theirs is in it.
 fn unsaved_reason(state: &State) -> Option<String> {
-    if state.is_guest() {
-        return state.has_visitor_writes().then(|| engine::GUEST_NOT_SAVED.to_owned());
+    if state.clusters.is_guest() {
+        return state.clusters.has_visitor_writes().then(|| engine::GUEST_NOT_SAVED.to_owned());
     }
     let is_shown = matches!(state.classroom.view, ClassroomView::Closed | ClassroomView::Tour);
     let is_unwanted =

@@ -95,11 +95,11 @@ impl ClusterControl {
 
     fn record_write(&self) {
         // A frame is an illustration, and must not hold up the page around it.
-        if dom::is_embedded() || self.store.read().has_visitor_writes() {
+        if dom::is_embedded() || self.store.read().clusters.has_visitor_writes() {
             return;
         }
         self.store.dispatch(Msg::VisitorWrites(true));
-        if self.store.read().is_guest() {
+        if self.store.read().clusters.is_guest() {
             self.store.show_notice(engine::GUEST_NOT_SAVED);
         }
     }
@@ -123,7 +123,7 @@ impl ClusterControl {
     pub(crate) fn take_over_disks(&self) {
         let control = self.clone();
         self.confirm_loss(
-            self.store.get(State::has_visitor_writes).then_some(Loss::Cluster),
+            self.store.get(|it| it.clusters.has_visitor_writes()).then_some(Loss::Cluster),
             move || {
                 control.store.dispatch_all([Msg::NewExperiment, Msg::ClearRuns]);
                 control.engine.send(Request::TakeOver);
@@ -216,7 +216,7 @@ impl ClusterControl {
                 && control.store.read().attempt == attempt
             {
                 url::push_link(&link, control.engine.shown());
-                if until.is_none() && control.store.read().is_guest() {
+                if until.is_none() && control.store.read().clusters.is_guest() {
                     control.store.dispatch(Msg::GuestAddress(url::fragment()));
                 }
                 let is_copied = url::copy_to_clipboard(&link).await;
@@ -260,7 +260,7 @@ impl ClusterControl {
 fn may_have_data(state: &State) -> bool {
     // The revision of an empty store is 1.
     match state.current_lab().nodes.iter().map(|node| node.revision).max() {
-        Some(1) => state.has_visitor_writes(),
+        Some(1) => state.clusters.has_visitor_writes(),
         None | Some(0) => state.storage == Some(StorageReason::Browser),
         Some(_) => true,
     }

@@ -7,6 +7,7 @@ use yew::platform::spawn_local;
 use super::Controller;
 use crate::dom;
 use crate::state::Msg;
+use crate::state::clusters::OwnCluster;
 use crate::state::runs::{CommandRun, CommandRuns, OutputSource};
 
 /// The key in session storage. It lasts only as long as the tab, and a text that another release
@@ -36,7 +37,7 @@ pub(crate) fn keep(control: &Controller) -> dom::Listener {
     let store = control.store.clone();
     dom::Listener::new(dom::window().into(), "pagehide", move |_| {
         let state = store.read();
-        let own = state.own_cluster();
+        let own = OwnCluster::of(&state);
         if own.storage.is_some() {
             let is_saved = !own.is_in_memory() && !own.has_stopped;
             dom::store_in_session(STORAGE_KEY, is_saved.then(|| serialize(own.runs)).as_deref());
@@ -65,7 +66,7 @@ fn to_saved(run: &CommandRun) -> SavedCommand {
 }
 
 async fn restore(control: Controller) {
-    while control.store.get(|it| it.is_guest() || it.storage.is_none()) {
+    while control.store.get(|it| it.clusters.is_guest() || it.storage.is_none()) {
         let _ = control.store.next_change().await;
     }
     let has_resumed = control.store.read().storage == Some(StorageReason::Browser);

@@ -424,8 +424,8 @@ pub(crate) fn on_scroll(id: &str, callback: impl Fn() + 'static) -> Option<Liste
     Some(Listener::new(element(id)?.into(), "scroll", move |_| callback()))
 }
 
-/// Calls back for each key that is not typed into a field. A letter with Alt is passed as in `Alt+h`.
-/// The callback returns whether it used the key.
+/// Calls back for each key that is not typed into a field. A letter with Alt is passed as in
+/// `Alt+h`. The callback returns whether it used the key.
 pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
     // Whether the focus was set by a pointer rather than the Tab key.
     let is_pointed = Rc::new(Cell::new(false));

@@ -68,14 +68,14 @@ fn FeedLines(props: &LinesProps) -> Html {
     let kept = use_mut_ref(Vec::<Rc<FeedLine>>::new);
     let fresh =
         use_slice((props.filter.clone(), props.is_reading), |state, (filter, is_reading)| {
+            let feed = state.revisited_stop().map_or(&state.feed, |stop| &stop.feed);
             let is_due = |line: &Rc<FeedLine>| {
                 !state.playback.is_rewound() || line.at <= state.view.lab.time
             };
             let shown = |(number, line): (usize, Rc<FeedLine>)| {
                 (number < VISIBLE_LINES_MAX || line.topic == FeedTopic::Fault).then_some(line)
             };
-            let lines =
-                || state.shown_feed().lines(filter).into_iter().rev().filter(is_due).enumerate();
+            let lines = || feed.lines(filter).into_iter().rev().filter(is_due).enumerate();
             (!is_reading).then(|| lines().filter_map(shown).collect::<Vec<_>>())
         });
     if let Some(lines) = fresh {

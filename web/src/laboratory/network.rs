@@ -52,7 +52,8 @@ pub(super) fn AddNode() -> Html {
     let [voter, learner] = [Action::AddNode(true), Action::AddLearner(true)];
     html! {
         <>
-            { option("add-node", text::ADD_NODE, shortcut("Alt+N"), control.action_callback(voter)) }
+            { option("add-node", text::ADD_NODE, shortcut("Alt+N"),
+                control.action_callback(voter)) }
             { option("add-learner", text::ADD_LEARNER, html! {}, control.action_callback(learner)) }
         </>
     }

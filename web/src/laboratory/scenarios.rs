@@ -12,7 +12,7 @@ use crate::control::{Controller, Pace, ScriptCluster, ScriptKind, TERMINAL_INPUT
 use crate::dom::{self, url};
 use crate::library::load::{self, SCENARIOS_DIR};
 use crate::state::confirmation::Loss;
-use crate::state::guide::{GuideMsg, GuidePhase, ScenarioGuide};
+use crate::state::guide::{GuideMsg, GuidePhase, ScenarioGuide, StopState};
 use crate::state::{Msg, PlaybackMsg};
 use crate::strings::scenarios::NO_SCENARIO;
 
@@ -79,7 +79,7 @@ pub(super) fn play_from(control: &Controller, guide: ScenarioGuide, approach: Ap
         control.dispatch(PlaybackMsg::Rewind(None));
         return start_playing(control, guide, approach);
     }
-    let loss = control.store.read().has_visitor_writes().then_some(Loss::GuestWrites);
+    let loss = control.store.read().clusters.has_visitor_writes().then_some(Loss::GuestWrites);
     let restarted = control.clone();
     control.cluster.confirm_loss(loss, move || {
         restarted.store.dispatch_all([Msg::NewExperiment, Msg::ClearRuns]);
@@ -126,7 +126,7 @@ async fn play_next_stop(
     cluster.engine()?.request_quietly(|id| Request::Frame { id }).await?;
     let request = |id| Request::Past { id, until: Nanos::MAX };
     if let LabResponse::Past(run) = cluster.engine()?.request_quietly(request).await? {
-        guide.stop_states.push(Rc::new(cluster.director.store.read().capture_stop(*run)));
+        guide.stop_states.push(Rc::new(StopState::capture(&cluster.director.store.read(), *run)));
     }
     Ok(())
 }

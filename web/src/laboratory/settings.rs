@@ -56,7 +56,7 @@ pub(super) fn Settings() -> Html {
 fn ExperimentSettings() -> Html {
     let control = use_controller();
     let reason = use_slice((), |state, ()| state.storage.clone());
-    let is_guest = use_slice((), |state, ()| state.is_guest());
+    let is_guest = use_slice((), |state, ()| state.clusters.is_guest());
     let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
     let seed = use_state(|| control.store.read().view.lab.seed.to_string());
     let nodes = use_state(|| control.store.read().view.ring().len().max(1) as NodeNumber);
@@ -98,7 +98,11 @@ fn ExperimentSettings() -> Html {
             if let Some(reason) = reason {
                 <p class="options-note" data-testid="storage"
                     data-kind={if kind == StorageKind::Browser { "browser" } else { "memory" }}>
-                    { if is_guest { engine::GUEST_NOT_SAVED.into() } else { engine::storage(&reason) } }
+                    if is_guest {
+                        { engine::GUEST_NOT_SAVED }
+                    } else {
+                        { engine::storage(&reason) }
+                    }
                 </p>
             }
         </>

@@ -44,6 +44,20 @@ struct SuspendedCluster {
 }
 
 impl Clusters {
+    pub(crate) fn is_guest(&self) -> bool {
+        self.shown == ClusterRole::Guest
+    }
+
+    /// Whether the visitor has written in the cluster that is shown.
+    pub(crate) fn has_visitor_writes(&self) -> bool {
+        if self.is_guest() { self.has_guest_writes } else { self.has_own_writes }
+    }
+
+    /// The address of the guest, shown or not, if reopening it would lose writes of the visitor.
+    pub(crate) fn unsaved_guest(&self) -> Option<&str> {
+        self.has_guest_writes.then_some(&self.guest_address)
+    }
+
     /// The guest can be reopened at this address, with everything that is in it now.
     pub(super) fn set_guest_address(&mut self, address: String) {
         (self.guest_address, self.has_guest_writes) = (address, false);
@@ -97,40 +111,6 @@ impl State {
             self.guide = None;
         }
     }
-
-    pub(crate) fn is_guest(&self) -> bool {
-        self.clusters.shown == ClusterRole::Guest
-    }
-
-    /// Whether the visitor has written in the cluster that is shown.
-    pub(crate) fn has_visitor_writes(&self) -> bool {
-        if self.is_guest() { self.clusters.has_guest_writes } else { self.clusters.has_own_writes }
-    }
-
-    /// The address of the guest, shown or not, if reopening it would lose writes of the visitor.
-    pub(crate) fn unsaved_guest(&self) -> Option<&str> {
-        self.clusters.has_guest_writes.then_some(&self.clusters.guest_address)
-    }
-
-    pub(crate) fn loses_writes_on_unload(&self) -> bool {
-        let is_own_unsaved = self.clusters.has_own_writes && self.own_cluster().is_in_memory();
-        is_own_unsaved || self.clusters.has_guest_writes
-    }
-
-    pub(crate) fn own_cluster(&self) -> OwnCluster<'_> {
-        match self.clusters.suspended.as_ref().filter(|_| self.is_guest()) {
-            Some(own) => OwnCluster {
-                storage: own.storage.as_ref(),
-                has_stopped: own.fatal_error.is_some(),
-                runs: &own.runs,
-            },
-            None => OwnCluster {
-                storage: self.storage.as_ref(),
-                has_stopped: self.fatal_error.is_some(),
-                runs: &self.runs,
-            },
-        }
-    }
 }
 
 /// The visitor's own cluster, whether it is shown or suspended.
@@ -142,9 +122,29 @@ pub(crate) struct OwnCluster<'a> {
 }
 
 impl OwnCluster<'_> {
+    pub(crate) fn of(state: &State) -> OwnCluster<'_> {
+        match state.clusters.suspended.as_ref().filter(|_| state.clusters.is_guest()) {
+            Some(own) => OwnCluster {
+                storage: own.storage.as_ref(),
+                has_stopped: own.fatal_error.is_some(),
+                runs: &own.runs,
+            },
+            None => OwnCluster {
+                storage: state.storage.as_ref(),
+                has_stopped: state.fatal_error.is_some(),
+                runs: &state.runs,
+            },
+        }
+    }
+
     pub(crate) fn is_in_memory(&self) -> bool {
         self.storage.is_some_and(|it| it.kind() == StorageKind::Memory)
     }
+}
+
+pub(crate) fn loses_writes_on_unload(state: &State) -> bool {
+    let is_own_unsaved = state.clusters.has_own_writes && OwnCluster::of(state).is_in_memory();
+    is_own_unsaved || state.clusters.has_guest_writes
 }
 
 /// The cluster that is shown until the first frame arrives.

@@ -67,7 +67,7 @@ pub(crate) struct State {
     pub(crate) view: ClusterView,
     pub(crate) playback: Playback,
     pub(crate) classroom: Classroom,
-    clusters: Clusters,
+    pub(crate) clusters: Clusters,
     /// Whether a frame has arrived.
     pub(crate) has_frame: bool,
     pub(crate) feed: EventFeed,

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Lab, Nanos, Speed};
 
 use super::State;
-use super::feed::EventFeed;
 use super::guide::StopState;
 use super::playback::flights::FrameTime;
 use super::runs::CommandRun;
@@ -32,11 +31,6 @@ impl State {
             time: self.view.lab.time,
             stop: self.revisited_stop().cloned(),
         })
-    }
-
-    /// The events, of which a rewound view shows only those up to its time.
-    pub(crate) fn shown_feed(&self) -> &EventFeed {
-        self.revisited_stop().map_or(&self.feed, |stop| &stop.feed)
     }
 
     /// The time to draw. It is extrapolated slightly beyond the last frame, so that dots move

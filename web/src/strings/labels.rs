@@ -391,8 +391,8 @@ pub(crate) mod keys {
     pub(crate) const TITLE: &str = "Legend, glossary and shortcuts";
     pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
     pub(crate) const GLOSSARY: &str = "Glossary";
-    pub(crate) const SHORTCUTS_NOTE: &str = "A letter alone starts a command in the terminal, and Esc \
-        leaves the terminal. On a Mac, Alt is the Option key.";
+    pub(crate) const SHORTCUTS_NOTE: &str = "A letter alone starts a command in the terminal, and \
+        Esc leaves the terminal. On a Mac, Alt is the Option key.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 

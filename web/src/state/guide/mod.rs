@@ -40,8 +40,19 @@ pub(crate) struct StopState {
     lab: Lab,
     flights: Vec<Flight>,
     pub(super) runs: Vec<Rc<CommandRun>>,
-    pub(super) feed: EventFeed,
+    pub(crate) feed: EventFeed,
     pub(crate) run: PastRun,
+}
+
+impl StopState {
+    /// Records the present as a stop. `run` is the run up to it.
+    pub(crate) fn capture(state: &State, run: PastRun) -> StopState {
+        let lab = state.current_lab().clone();
+        let present = state.playback.stashed_present.as_ref();
+        let flights = present.map_or(&state.playback.flights, |(_, flights)| flights);
+        let flights = flights.in_flight(lab.time, true);
+        StopState { lab, flights, runs: state.runs.all(), feed: state.feed.clone(), run }
+    }
 }
 
 /// By identity, because components compare the guide after each frame.
@@ -110,17 +121,8 @@ impl State {
         self.guide.as_ref().filter(|guide| guide.is_figure)
     }
 
-    /// Records the present as a stop. `run` is the run up to it.
-    pub(crate) fn capture_stop(&self, run: PastRun) -> StopState {
-        let lab = self.current_lab().clone();
-        let present = self.playback.stashed_present.as_ref();
-        let flights = present.map_or(&self.playback.flights, |(_, flights)| flights);
-        let flights = flights.in_flight(lab.time, true);
-        StopState { lab, flights, runs: self.runs.all(), feed: self.feed.clone(), run }
-    }
-
     /// The stop to which the view is rewound.
-    pub(super) fn revisited_stop(&self) -> Option<&Rc<StopState>> {
+    pub(crate) fn revisited_stop(&self) -> Option<&Rc<StopState>> {
         let guide = self.guide.as_ref().filter(|_| self.playback.is_rewound())?;
         guide.stop_states.iter().rfind(|stop| stop.lab.time == self.view.lab.time)
     }
