@@ -72,7 +72,7 @@ test("disks that are lost stay lost, and a watch goes on at another node", async
   await page.keyboard.press("Escape");
   // The first node is asked.
   await page.keyboard.press("1");
-  await page.keyboard.press("Alt+d");
+  await page.keyboard.press("Alt+z");
   await eventually(page, "it is back with all data and a vote", (state) =>
     agree(state) && state.nodes.every(({ role }) => role !== "learner"));
   await succeeds(page, "put a 2");

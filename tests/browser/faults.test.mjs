@@ -240,7 +240,7 @@ test("every key does what the list of keys says", async (t) => {
   await sees(id(page, "notice").getByText("Select a node first"));
   await press(page, one);
   const { term } = of(await lab(page).state(), one);
-  await press(page, "Alt+e");
+  await press(page, "Alt+a");
   const stood = await eventually(page, "it stood", (state) =>
     Number(leader(state)?.term) > Number(term));
   const [next] = numbersBut(stood, leader(stood).id);
@@ -251,7 +251,7 @@ test("every key does what the list of keys says", async (t) => {
   await eventually(page, "it is isolated", (state) => state.links.length === 4);
   await press(page, "Alt+h");
   await eventually(page, "it is back", (state) => healed(state) && leader(state));
-  await press(page, "Alt+f");
+  await press(page, "Alt+u");
   await eventually(page, "its disk is full", (state) => of(state, next).disk_full);
   await press(page, "Alt+h");
   await eventually(page, "it has room", (state) => !of(state, next).disk_full && healed(state));

@@ -2,12 +2,12 @@
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { button, drop, openClass, saved } from "./class.mjs";
-import { assert, ready, until } from "./harness.mjs";
+import { assert, lab, ready, until, visit } from "./harness.mjs";
 import { course, prepared, solve, solveAlone, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
 import { blankTab } from "./tabs.mjs";
 import { comes } from "./time.mjs";
-import { id } from "./visitor.mjs";
+import { id, succeeds } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
 const [STEP, OTHER_STEP, TRANSACTION, EXERCISE] =
@@ -136,6 +136,33 @@ test("the browser asks before it discards files that the tab cannot store", asyn
   assert.equal((await asked).type(), "beforeunload");
   await (await asked).dismiss();
   await page.evaluate(() => history.back());
+  await page.getByRole("rowheader", { name: "Bob" }).waitFor();
+});
+
+test("each homework has its own table, whose marks follow a change of the lesson", async (t) => {
+  const page = await blankTab(t, QUICK);
+  const address = `${CORACLE_URL}own.md`;
+  let key = "typo";
+  const step = () => `#| step: one\n#| goal: {say: Write it., write: ${key}}\n#| solution: put ${key} 1\n#| mistake: get a`;
+  const lesson = () => `---\ntitle: Own\nminutes: 1\nabout: A test.\n---\n## One\n\n\`\`\`coracle\n${step()}\n\`\`\`\n`;
+  await page.route(address, (route) => route.fulfill({ contentType: "text/markdown", body: lesson() }));
+  await visit(page, `#lesson=${address}`);
+  await prepared(page, "one");
+  await succeeds(page, "put a 1");
+  const run = new URL(await lab(page).link()).hash.split("&")[0];
+  const release = await page.locator("meta[name=coracle-release]").getAttribute("content");
+  const homework = homeworkOf(encodeURIComponent(`${address}/one`));
+  await openClass(page, `#grade&${homework}`);
+  await drop(page, { "bob.json": submission("Bob", homework, { [`${address}/one`]: { solved: true, release, answer: { run } } }) });
+  await page.locator(".grades [data-mark=failed]").waitFor();
+  key = "a";
+  await page.reload();
+  await page.locator(".grades [data-mark=checked]").waitFor();
+
+  const other = homeworkOf(STEP).replace("seed=7", "seed=8");
+  await page.evaluate((other) => location.assign(`#grade&${other}`), other);
+  await page.getByText("No files yet.").waitFor();
+  await page.goBack();
   await page.getByRole("rowheader", { name: "Bob" }).waitFor();
 });
 

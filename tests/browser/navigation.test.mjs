@@ -73,6 +73,9 @@ test("Back to a link that the tab has copied shows the visitor's own cluster", a
   assert.deepEqual(await terminal(page), commands);
   await id(page, "terminal-input").press("ArrowUp");
   assert.equal(await id(page, "terminal-input").inputValue(), "put afterback 1");
+  await rewind(page, 300);
+  await choose(page, "past", "continue-here");
+  assert.deepEqual(await terminal(page), commands);
 });
 
 test("a lesson suspends a cluster in memory, with its watch, and the front page resumes it", async (t) => {
@@ -107,6 +110,15 @@ test("writes in a link's cluster are called unsaved, and nothing discards them w
   await ready(page);
   await elected(page);
   assert.deepEqual(await keys(page), []);
+  // Declining stays where the visitor was.
+  await go(page, "lesson=keys");
+  await id(page, "consent-close").click();
+  await page.waitForURL(/#laboratory$/);
+  assert.deepEqual(await keys(page), []);
+  await page.goBack();
+  await id(page, "consent-show").click();
+  await page.waitForURL(link);
+  await page.getByRole("link", { name: "Experiment" }).click();
   await page.goBack();
   await ready(page);
   assert.deepEqual(await keys(page), ["mine", "shared"]);
@@ -186,4 +198,26 @@ test("a broken link and an unknown scenario show the visitor's own cluster", asy
     await id(page, "notice").getByText(notice).waitFor();
     assert.deepEqual([await keys(page), await terminal(page)], [["a"], ["put a 1 → OK"]]);
   }
+});
+
+test("leaving a cluster says which queued commands were not run", async (t) => {
+  const { page } = await visitor(t, QUICK);
+  await id(page, "terminal-input").fill("put a 1; del b");
+  await id(page, "terminal-input").press("Enter");
+  await settled(page);
+  await go(page, "scenario=stale-read");
+  await id(page, "notice").getByText("1 queued command was not run").waitFor();
+});
+
+test("only the visitor's own writes in memory make the browser ask before a reload", async (t) => {
+  const page = await openSite(t, "", QUICK);
+  const asks = () => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+  await lab(page).start({ storage: "memory" });
+  await elected(page);
+  await id(page, "tour-write").click();
+  await advance(page, 500);
+  assert.deepEqual([await keys(page), await asks()], [["greeting"], false]);
+  await go(page, "laboratory");
+  await succeeds(page, "member add four --learner --peer-urls=http://node4:2380");
+  assert.equal(await asks(), true);
 });

@@ -59,7 +59,7 @@ test("keys: pause and resume a leader, lose a disk", async (t) => {
 
   const [victim] = numbersBut(state, first, leader(state)?.id ?? first);
   await page.keyboard.press(String(victim));
-  await page.keyboard.press("Alt+d");
+  await page.keyboard.press("Alt+z");
   await eventually(page, "it is back with all data", agree);
 });
 
@@ -84,7 +84,7 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
 
   const begun = await lab(page).state();
   await press(page, one);
-  await press(page, "Alt+e");
+  await press(page, "Alt+a");
   const elected = await next("an election", begun);
   await press(page, leader(elected).id);
   await press(page, "Alt+c");

@@ -51,6 +51,7 @@ test("progress belongs to one lesson file, and survives an edit of its text", as
   await toCourse(page);
   assert.match(await endingOf(page, lessonFile("Second", "a")), /steps left to solve/);
   assert.match(await endingOf(page, lessonFile("First", "b")), /steps left to solve/);
+  assert.match(await endingOf(page, lessonFile("First", "a").replaceAll("put a", "put b")), /steps left to solve/);
   assert.match(await endingOf(page, lessonFile("First", "a", "Write it now.")), /Lesson complete/);
   // Later releases must derive the same key.
   assert.equal(await page.evaluate(() => localStorage["coracle-lessons"]), "file First 80b5cbb8/one");

@@ -60,9 +60,9 @@ class Walker {
     await settled(page);
     if (await id(page, "consent").isVisible()) {
       assert.notDeepEqual(this.unsaved.keys, [], "the page asks although nothing would be lost");
-      const isDiscarded = this.pick([true, false]);
-      await id(page, isDiscarded ? "consent-yes" : "consent-close").click();
-      if (isDiscarded) this.unsaved.keys = [];
+      const answer = this.pick(["yes", "close", (await this.has("consent-show")) ? "show" : "yes"]);
+      await id(page, `consent-${answer}`).click();
+      if (answer === "yes") this.unsaved.keys = [];
       return this.arrive();
     }
     if (page.url().includes("scenario=")) {

@@ -14,7 +14,7 @@ use yew::prelude::*;
 
 use crate::app::GRADE_FRAGMENT;
 use crate::checks::{CheckProgress, CheckScope, TaskList, use_checks, use_columns};
-use crate::gradebook::{Gradebook, GradingAction, use_saving};
+use crate::gradebook::{Gradebook, GradingAction, files_for, use_saving};
 use crate::inputs::{SkippedFile, TextForm, file_button, on_drop};
 use crate::{marks, teacher};
 
@@ -31,9 +31,11 @@ pub(crate) fn Grade(props: &Props) -> Html {
     let class = &props.gradebook;
     let dispatcher = class.dispatcher();
     let change = Callback::from(move |change| dispatcher.dispatch(change));
-    let add = change.reform(GradingAction::AddFiles);
-    use_effect_with((), move |()| {
-        let listeners = on_drop(add);
+    let seed = props.homework.as_ref().map(|homework| homework.seed);
+    let add = change.reform(move |files| GradingAction::AddFiles { files, seed });
+    let add_dropped = add.clone();
+    use_effect_with(seed, move |_| {
+        let listeners = on_drop(add_dropped);
         move || drop(listeners)
     });
     let assignment = props.homework.as_ref();
@@ -47,7 +49,8 @@ pub(crate) fn Grade(props: &Props) -> Html {
         (assignment.cloned(), columns, class.files.clone()),
         |(assignment, columns, files)| {
             let columns = columns.as_deref().cloned().unwrap_or_default();
-            Table::new(assignment.as_ref(), columns, files, &dom::release_hash())
+            let files = files_for(files, assignment.as_ref());
+            Table::new(assignment.as_ref(), columns, &files, &dom::release_hash())
         },
     );
     let checks = use_checks(&table, &class.scope, class.outcomes.clone());
@@ -57,7 +60,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
         strings::status(&table, table.pending_checks(&outcomes).count(), checks.is_running);
     let select = change.reform(GradingAction::Select);
     let label = html! { <>{ icon(Icon::Plus) }{ strings::ADD_FILES }</> };
-    let choose = file_button(label, true, change.reform(GradingAction::AddFiles));
+    let choose = file_button(label, true, add);
     let clear = change.reform(|_: MouseEvent| {
         dom::focus(STATUS_ID);
         GradingAction::Clear

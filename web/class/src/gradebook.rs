@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::{ReplayOutcome, ReplayVerdict};
 use coracle_lessons::homework::table::{AnswerCheck, Outcomes, SubmittedFile};
 use coracle_web::dom::{self, Listener};
@@ -25,7 +26,7 @@ const OUTCOMES_KEY: &str = "coracle-grading-outcomes";
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct Gradebook {
-    pub(crate) files: Rc<Vec<SubmittedFile>>,
+    pub(crate) files: Rc<Vec<AddedFile>>,
     pub(crate) skipped_files: Rc<Vec<SkippedFile>>,
     pub(crate) outcomes: Rc<RefCell<Outcomes>>,
     pub(crate) scope: CheckScope,
@@ -33,9 +34,16 @@ pub(crate) struct Gradebook {
     pub(crate) errors: Vec<String>,
 }
 
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct AddedFile {
+    file: SubmittedFile,
+    /// The seed of the homework that was being graded when the file was added.
+    seed: Option<u64>,
+}
+
 #[derive(Clone)]
 pub(crate) enum GradingAction {
-    AddFiles(ChosenFiles),
+    AddFiles { files: ChosenFiles, seed: Option<u64> },
     Clear,
     SetScope(CheckScope),
     Select(Option<SelectedCell>),
@@ -44,7 +52,7 @@ pub(crate) enum GradingAction {
 
 #[derive(Default, Serialize, Deserialize)]
 struct StoredFiles {
-    files: Vec<SubmittedFile>,
+    files: Vec<AddedFile>,
     skipped: Vec<SkippedFile>,
 }
 
@@ -101,11 +109,12 @@ impl Gradebook {
         is_stored
     }
 
-    fn add_files(&mut self, more: ChosenFiles) {
+    fn add_files(&mut self, more: ChosenFiles, seed: Option<u64>) {
         let files = Rc::make_mut(&mut self.files);
         for file in more.files {
-            if !files.contains(&file) {
-                files.push(file);
+            match files.iter_mut().find(|added| added.file == file) {
+                Some(added) => added.seed = seed,
+                None => files.push(AddedFile { file, seed }),
             }
         }
         self.errors = more.errors;
@@ -121,10 +130,20 @@ impl Gradebook {
 
     /// The tasks (lesson steps) that the submitted progress files name.
     pub(crate) fn task_list(&self) -> TaskList {
-        let read = self.files.iter().flat_map(|file| &file.content);
+        let read = self.files.iter().flat_map(|added| &added.file.content);
         let tasks = read.filter(|it| it.homework.is_none()).flat_map(|it| it.tasks.keys());
         TaskList::FromFiles(tasks.cloned().collect())
     }
+}
+
+/// The files for the table of `homework`: all but those that belong to another homework's table.
+pub(crate) fn files_for(files: &[AddedFile], homework: Option<&Homework>) -> Vec<SubmittedFile> {
+    let belongs = |AddedFile { file, seed }: &&AddedFile| {
+        let (Some(homework), Some(seed)) = (homework, seed) else { return true };
+        let link = file.content.as_ref().ok().and_then(|it| it.homework.as_ref());
+        *seed == homework.seed || link == Some(&homework.to_fragment())
+    };
+    files.iter().filter(belongs).map(|added| added.file.clone()).collect()
 }
 
 impl Reducible for Gradebook {
@@ -133,7 +152,7 @@ impl Reducible for Gradebook {
     fn reduce(self: Rc<Self>, change: GradingAction) -> Rc<Self> {
         let mut class = Rc::unwrap_or_clone(self);
         match change {
-            GradingAction::AddFiles(files) => class.add_files(files),
+            GradingAction::AddFiles { files, seed } => class.add_files(files, seed),
             GradingAction::Clear => class = Gradebook::new(StoredFiles::default(), Outcomes::new()),
             GradingAction::SetScope(scope) => class.scope = scope,
             GradingAction::Select(selected) => class.selected = selected,

@@ -21,9 +21,9 @@ use crate::laboratory::figure::{self, QUESTION_PREFIX};
 use crate::laboratory::scenarios::{self, SCENARIO_PREFIX};
 use crate::library::load::Route;
 use crate::model::ClusterRole;
-use crate::state::Msg;
 use crate::state::clusters::loses_writes_on_unload;
 use crate::state::confirmation::{Confirmation, Loss};
+use crate::state::{Msg, State};
 use crate::strings::permalinks;
 
 /// What the URL asks for.
@@ -67,24 +67,25 @@ impl Destination {
 /// Follows the URL now and whenever it changes, and warns before unsaved writes leave with the
 /// page, until the listeners are dropped.
 pub(super) fn follow(control: &Controller) -> [dom::Listener; 2] {
-    open(control);
+    open(control, String::new());
     let navigated = control.clone();
-    let on_navigation = url::on_navigation(move |has_changed| {
+    let on_navigation = url::on_navigation(move |previous| {
         if run_link::is_run(&url::fragment()) {
             // At once, for a script that changes the URL and then awaits `coracle.ready`.
             api::await_replay(&navigated.engine);
-        } else if !has_changed && !url::fragment().starts_with(SCENARIO_PREFIX) {
+        } else if previous == url::fragment() && !url::fragment().starts_with(SCENARIO_PREFIX) {
             return;
         }
         // Deferred, because the site's own code may be navigating while it reads the state.
         let control = navigated.clone();
-        spawn_local(async move { open(&control) });
+        spawn_local(async move { open(&control, previous) });
     });
     let store = control.store.clone();
     [on_navigation, dom::confirm_unload(move || store.get(loses_writes_on_unload))]
 }
 
-fn open(control: &Controller) {
+/// Opens the URL, to which the visitor has come from the fragment `previous`.
+fn open(control: &Controller, previous: String) {
     let destination = Destination::current();
     let unsaved = control.store.get(|it| it.clusters.unsaved_guest().map(str::to_owned));
     match unsaved.filter(|_| destination.role() == ClusterRole::Guest) {
@@ -96,16 +97,32 @@ fn open(control: &Controller) {
         }
         Some(address) => {
             control.engine.end_replay();
-            control.dispatch(Msg::Confirm(Some(Confirmation {
-                loss: Loss::GuestWrites,
-                on_confirm: control.on(|it| replace(it, Destination::current())),
-                on_cancel: control.on(move |it| {
-                    url::replace(&address);
-                    resume(it, ClusterRole::Guest);
-                }),
-            })));
+            // While the question is open, the page still shows where it was first asked.
+            if !control.store.get(is_asking) {
+                ask(control, address, previous);
+            }
         }
     }
+}
+
+fn is_asking(state: &State) -> bool {
+    state.confirmation.as_ref().is_some_and(|it| it.loss == Loss::Navigation)
+}
+
+/// Asks whether the URL may replace the guest at `address`. Declining adds a history entry, because
+/// the current one may be an earlier visit to which Back has led.
+fn ask(control: &Controller, address: String, previous: String) {
+    let on_show = control.on(move |it| {
+        url::push(&url::with_fragment(&address));
+        resume(it, ClusterRole::Guest);
+    });
+    control.dispatch(Msg::Confirm(Some(Confirmation {
+        loss: Loss::Navigation,
+        on_confirm: control.on(|it| replace(it, Destination::current())),
+        on_cancel: control
+            .on(move |it| url::push_link(&url::with_fragment(&previous), it.engine.shown())),
+        on_show: (!control.store.read().clusters.is_guest()).then_some(on_show),
+    })));
 }
 
 /// Shows a cluster as the visitor left it.

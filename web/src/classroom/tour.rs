@@ -126,7 +126,8 @@ impl ClassroomControl {
 
     fn write_greeting(&self) {
         let node = leader(&self.store.read().view.lab);
-        self.cluster.exec(GREETING_COMMAND, node, &[]);
+        // Not through `ClusterControl`, which would count it as work of the visitor.
+        self.driver.begin_command(GREETING_COMMAND, node, &[]);
     }
 }
 

@@ -26,9 +26,10 @@ impl ClusterView {
         self.lab.nodes.iter().find(|view| view.id == node)
     }
 
-    pub(crate) fn selected_node(&self) -> Option<&NodeView> {
+    /// The node that is selected with the keyboard.
+    pub(crate) fn keyboard_selected_node(&self) -> Option<&NodeView> {
         match self.selection {
-            Some(Selection::Node(node)) => self.node(node),
+            Some(Selection::Node(node)) if self.is_keyboard_selection => self.node(node),
             _ => None,
         }
     }

@@ -127,7 +127,7 @@ impl ViewControl {
     /// Handles a key press in the console, where only the demo has actions. Returns whether the key
     /// was handled.
     pub fn handle_live_key(&self, key: &str, actions: &ActionSink) -> bool {
-        let command = shortcuts::shortcut(key, self.read().selected_node());
+        let command = shortcuts::shortcut(key, self.read().keyboard_selected_node());
         match command {
             Some(Shortcut::Act(action)) if !self.read().is_read_only() => {
                 demo_fault(&action).map(|_| actions.act(action)).is_some()

@@ -1,7 +1,8 @@
 //! Keyboard shortcuts. `strings::labels::shortcuts::ALL` lists them for visitors.
 //!
 //! A letter alone always starts a command in the terminal, so that typing never changes the
-//! cluster. Shortcuts with a letter need Alt.
+//! cluster. Shortcuts with a letter need Alt, and avoid D, E and F, which open the browser's address
+//! bar and menus.
 
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 
@@ -35,7 +36,7 @@ pub(crate) enum Shortcut {
     StartTyping,
 }
 
-/// The shortcut for `key`, as `dom::on_key` names it, given the selected `node`.
+/// The shortcut for `key`, as `dom::on_key` names it, given the `node` selected with the keyboard.
 pub(crate) fn shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
     Some(match key {
         " " => Shortcut::TogglePause,
@@ -87,10 +88,10 @@ fn node_shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
             _ => Action::Pause(node.id),
         }),
         "Alt+i" => act(|node| Action::Isolate(node.id)),
-        "Alt+e" => act(|node| Action::Elect(node.id)),
+        "Alt+a" => act(|node| Action::Elect(node.id)),
         "Alt+l" => act(|node| Action::Transfer(node.id)),
-        "Alt+d" => act(|node| Action::LoseDisk(node.id)),
-        "Alt+f" => act(|node| Action::FillDisk(node.id, !node.disk_full)),
+        "Alt+z" => act(|node| Action::LoseDisk(node.id)),
+        "Alt+u" => act(|node| Action::FillDisk(node.id, !node.disk_full)),
         "Alt+v" => act(|node| Action::Promote(node.id)),
         "Alt+r" => act(|node| Action::RemoveNode(node.id)),
         _ => is_letter.then_some(Shortcut::StartTyping),
@@ -110,7 +111,9 @@ mod tests {
         for letter in ('a'..='z').chain('A'..='Z') {
             assert_eq!(shortcut(&letter.to_string(), Some(&node)), Some(Shortcut::StartTyping));
         }
-        assert_eq!(shortcut("Delete", Some(&node)), None);
+        for key in ["Delete", "Alt+d", "Alt+e", "Alt+f"] {
+            assert_eq!(shortcut(key, Some(&node)), None, "{key}");
+        }
         assert_eq!(shortcut("Alt+r", None), Some(Shortcut::NoNode));
         assert_eq!(shortcut("7", None), Some(Shortcut::SelectNode(7)));
         assert_eq!(shortcut("F5", None), None);

@@ -14,7 +14,14 @@ pub(crate) fn ConfirmLossDialog() -> Html {
     let loss = use_slice((), |state, ()| state.confirmation.as_ref().map(|it| it.loss));
     let onclose = control.on(|it| answer(it, |confirmation| confirmation.on_cancel));
     let onclick = control.on(|it| answer(it, |confirmation| confirmation.on_confirm));
-    let question = if loss == Some(Loss::GuestWrites) { text::GUEST_WRITES } else { text::CLUSTER };
+    let can_show = use_slice((), |state, ()| {
+        state.confirmation.as_ref().is_some_and(|it| it.on_show.is_some())
+    });
+    let show = control.on(|it| answer(it, |it| it.on_show.unwrap_or_default()));
+    let question = match loss {
+        Some(Loss::GuestWrites | Loss::Navigation) => text::GUEST_WRITES,
+        Some(Loss::Cluster) | None => text::CLUSTER,
+    };
     html! {
         <Dialog id="consent" title={question.title} is_open={loss.is_some()} {onclose}>
             <p>{ question.explanation }</p>
@@ -22,6 +29,9 @@ pub(crate) fn ConfirmLossDialog() -> Html {
                 <button class="primary" data-testid="consent-yes" {onclick}>
                     { question.yes }
                 </button>
+                if can_show {
+                    <button data-testid="consent-show" onclick={show}>{ text::SHOW }</button>
+                }
             </div>
         </Dialog>
     }

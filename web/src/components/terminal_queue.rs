@@ -220,6 +220,9 @@ impl CommandQueue {
             };
             let code = run.as_ref().map_or(Some(0), |run| run.exit_code);
             let (next, since) = last.map_or((Sequencing::AfterExit, 0), |(_, next, at)| (next, at));
+            if is_over && self.control.store.read().classroom.lesson().is_none() {
+                self.control.show_notice(&text::queue_dropped(self.shared.borrow().waiting.len()));
+            }
             if is_over || code == Some(EXIT_INTERRUPTED) {
                 return self.cancel();
             }

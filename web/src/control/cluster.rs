@@ -87,9 +87,8 @@ impl ClusterControl {
         }
         // "Any node" is one that can serve the request. The command records the node, so that a
         // replay uses the same one.
-        let needs_quorum = purpose.may_write() || purpose == CommandPurpose::LinearizableRead;
         let fallback = self.store.get(|it| fallback_node(it.current_lab()));
-        let fallback = fallback.filter(|_| needs_quorum && !line.contains("--endpoints"));
+        let fallback = fallback.filter(|_| purpose.needs_quorum() && !line.contains("--endpoints"));
         self.driver.begin_command(line, node.or(fallback), typed)
     }
 
@@ -114,7 +113,8 @@ impl ClusterControl {
         match loss {
             None => on_confirm.emit(()),
             Some(loss) => {
-                let confirmation = Confirmation { loss, on_confirm, on_cancel: Callback::noop() };
+                let confirmation =
+                    Confirmation { loss, on_confirm, on_cancel: Callback::noop(), on_show: None };
                 self.store.dispatch(Msg::Confirm(Some(confirmation)));
             }
         }

@@ -137,7 +137,7 @@ impl Controller {
         }
         let command = match self.store.read() {
             state if state.classroom.is_incident_hidden() => shortcuts::incident_shortcut(key),
-            state => shortcuts::shortcut(key, state.view.selected_node()),
+            state => shortcuts::shortcut(key, state.view.keyboard_selected_node()),
         };
         let Some(command) = command else { return false };
         // Leave the key unconsumed, so that the browser types it into the newly focused terminal.

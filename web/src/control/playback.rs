@@ -119,8 +119,7 @@ impl PlaybackControl {
         if !self.director.permits_change(None) {
             return;
         }
-        self.store.dispatch(Msg::NewExperiment);
-        self.store.dispatch(Msg::ClearRuns);
+        self.store.dispatch(Msg::ReplayRun);
         let id = self.engine.next_id();
         self.engine.send(Request::GoBack { id, until });
     }

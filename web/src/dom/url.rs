@@ -106,10 +106,10 @@ pub fn on_fragment_change(callback: impl Fn() + 'static) -> Listener {
 }
 
 /// Calls back when the visitor goes back or forward, or follows a link within this page, with
-/// whether the fragment has changed.
-pub(crate) fn on_navigation(callback: impl Fn(bool) + 'static) -> Listener {
+/// the previous fragment.
+pub(crate) fn on_navigation(callback: impl Fn(String) + 'static) -> Listener {
     KNOWN_FRAGMENT.set(fragment());
     Listener::new(window().into(), "popstate", move |_| {
-        callback(KNOWN_FRAGMENT.replace(fragment()) != fragment())
+        callback(KNOWN_FRAGMENT.replace(fragment()))
     })
 }

@@ -7,6 +7,8 @@ pub(crate) struct Confirmation {
     pub(crate) loss: Loss,
     pub(crate) on_confirm: Callback<()>,
     pub(crate) on_cancel: Callback<()>,
+    /// Shows the data instead of discarding it, if it is in the cluster that is not shown.
+    pub(crate) on_show: Option<Callback<()>>,
 }
 
 /// What the step discards.
@@ -16,4 +18,6 @@ pub(crate) enum Loss {
     Cluster,
     /// What the visitor has written in the cluster of a link or a scenario.
     GuestWrites,
+    /// The same, because the URL names another guest.
+    Navigation,
 }

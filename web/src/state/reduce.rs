@@ -60,6 +60,8 @@ pub(crate) enum Msg {
     Guide(GuideMsg),
     /// A new experiment was requested, so the current one's data can be discarded.
     NewExperiment,
+    /// Like `NewExperiment`, for a replay of the same run that ends earlier.
+    ReplayRun,
     /// Discards all state that does not come from the engine.
     Reset,
     /// Shows an incident's initial cluster state, if there is one, as a rewound view.
@@ -138,6 +140,10 @@ impl State {
             Msg::Guide(msg) => self.apply_guide_msg(msg),
             Msg::Reset => self.reset(),
             Msg::NewExperiment => self.start_experiment(),
+            Msg::ReplayRun => {
+                self.start_experiment();
+                self.runs.clear_run();
+            }
             Msg::RevealIncident => {
                 if let Some(found) = &self.classroom.incident_start {
                     self.playback.show_state(&mut self.view.lab, Lab::clone(found), &[]);

@@ -193,6 +193,8 @@ pub(crate) struct CommandRuns {
     all: VecDeque<Rc<CommandRun>>,
     /// The IDs of the commands that have changed since the last frame.
     changed: BTreeSet<u64>,
+    /// The commands from before a reload. They precede the run, whose replay does not show them.
+    earlier: BTreeSet<u64>,
 }
 
 impl CommandRuns {
@@ -302,8 +304,14 @@ impl CommandRuns {
     }
 
     pub(crate) fn prepend(&mut self, mut earlier: CommandRuns) {
+        self.earlier = earlier.all.iter().map(|run| run.id).collect();
         earlier.all.append(&mut self.all);
         self.all = earlier.all;
+    }
+
+    /// Removes the commands that have exited, except those that precede the run.
+    pub(crate) fn clear_run(&mut self) {
+        self.all.retain(|run| run.is_running() || self.earlier.contains(&run.id));
     }
 
     /// Removes the oldest commands.

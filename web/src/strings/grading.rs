@@ -161,7 +161,7 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
         return match () {
             () if cell.is_unknown => "The file is unreadable, or this site does not have the task.",
             () if !cell.work.solved && cell.work.code().is_some() => {
-                "The code has not passed its tests yet."
+                "The code has not passed its tests yet. It may be untested: run the students' code."
             }
             () if cell.check.is_some() => "The answer has not been checked yet.",
             () if cell.work.solved => "Marked as solved, but the file has no run to replay.",

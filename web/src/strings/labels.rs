@@ -91,6 +91,7 @@ pub(crate) mod confirm_loss {
         pub(crate) yes: &'static str,
     }
 
+    pub(crate) const SHOW: &str = "Show that cluster";
     pub(crate) const CLUSTER: Question = Question {
         title: "Delete the data?",
         explanation: "This replaces the cluster, so everything in it is deleted. To come back to \
@@ -100,7 +101,7 @@ pub(crate) mod confirm_loss {
     pub(crate) const GUEST_WRITES: Question = Question {
         title: "Discard your writes?",
         explanation: "You have written in the cluster of a link or a scenario, which is not saved. \
-            To keep it, close this dialog and choose “Share”. Your own cluster is not affected.",
+            To keep it, choose “Share” there. Your own cluster is not affected.",
         yes: "Discard them and continue",
     };
 }
@@ -343,6 +344,11 @@ pub(crate) mod terminal {
         "this text is too long for a pipe or a variable. Select less, for example with --limit.";
     pub(crate) const QUEUE_FULL: &str =
         "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
+    pub(crate) fn queue_dropped(count: usize) -> String {
+        let commands = if count == 1 { "command was" } else { "commands were" };
+        format!("{count} queued {commands} not run, because the page has left that cluster.")
+    }
+
     pub(crate) const CHAIN_ABORTED: &str =
         "The command before && failed, so the remaining commands were not run.";
 
@@ -392,7 +398,8 @@ pub(crate) mod keys {
     pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
     pub(crate) const GLOSSARY: &str = "Glossary";
     pub(crate) const SHORTCUTS_NOTE: &str = "A letter alone starts a command in the terminal, and \
-        Esc leaves the terminal. On a Mac, Alt is the Option key.";
+        Esc leaves the terminal. Select a node by its number to use its shortcuts. \
+        On a Mac, Alt is the Option key.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 
@@ -411,10 +418,10 @@ pub(crate) mod keys {
         ("Alt+K", "kill its process"),
         ("Alt+P", "pause or resume the node"),
         ("Alt+I", "isolate the node"),
-        ("Alt+E", "make the node campaign"),
+        ("Alt+A", "make the node campaign"),
         ("Alt+L", "transfer leadership to the node"),
-        ("Alt+D", "wipe the node's disk"),
-        ("Alt+F", "fill the node's disk, or free it"),
+        ("Alt+Z", "wipe the node's disk"),
+        ("Alt+U", "fill the node's disk, or free it"),
         ("Alt+V", "promote a learner"),
         ("Alt+R", "remove the node from the cluster"),
         ("Alt+N", "add a node"),

@@ -9,8 +9,10 @@ pub enum CommandPurpose {
     /// in the queue.
     Watch,
     Transaction,
-    /// Any other command that changes keys, leases, users or roles.
+    /// Any other short command that changes keys, leases, members, users or roles.
     Write,
+    /// `lock`, or `elect` with a proposal.
+    Campaign,
     LinearizableRead,
     SerializableRead,
     SaveSnapshot {
@@ -31,14 +33,16 @@ impl CommandPurpose {
         match coracle_ctl::command_names(&words)[..] {
             ["watch"] => CommandPurpose::Watch,
             ["elect"] if has("-l") || has("--listen") => CommandPurpose::Watch,
+            ["lock" | "elect"] => CommandPurpose::Campaign,
             ["txn"] => CommandPurpose::Transaction,
             ["get"] if is_serializable => CommandPurpose::SerializableRead,
             ["get"] => CommandPurpose::LinearizableRead,
-            ["user" | "role", "get" | "list"] => CommandPurpose::Other,
+            ["user" | "role" | "member", "get" | "list"] => CommandPurpose::Other,
             ["put" | "del" | "compaction"]
             | ["lease", "grant" | "revoke"]
             | ["auth", "enable" | "disable"]
-            | ["user" | "role", _] => CommandPurpose::Write,
+            | ["alarm", "disarm"]
+            | ["user" | "role" | "member", _] => CommandPurpose::Write,
             ["snapshot", "save"] => CommandPurpose::SaveSnapshot {
                 file: arguments.into_iter().next().unwrap_or_default(),
             },
@@ -47,7 +51,12 @@ impl CommandPurpose {
     }
 
     pub fn may_write(&self) -> bool {
-        matches!(self, CommandPurpose::Write | CommandPurpose::Transaction)
+        matches!(self, Self::Write | Self::Transaction | Self::Campaign)
+    }
+
+    /// Whether the command is a single request that only a node with a quorum can serve.
+    pub fn needs_quorum(&self) -> bool {
+        matches!(self, Self::Write | Self::Transaction | Self::LinearizableRead)
     }
 }
 
@@ -60,10 +69,13 @@ mod tests {
         for line in ["watch a", "--command-timeout 1s watch a", "elect -l a", "elect a --listen"] {
             assert_eq!(CommandPurpose::classify(line), CommandPurpose::Watch, "{line}");
         }
-        for line in ["lock watch", "elect watch a", "lock a -- ls -l", "user list", ""] {
+        for line in ["lock watch", "elect watch a", "lock a -- ls -l"] {
+            assert_eq!(CommandPurpose::classify(line), CommandPurpose::Campaign, "{line}");
+        }
+        for line in ["user list", "member list", ""] {
             assert_eq!(CommandPurpose::classify(line), CommandPurpose::Other, "{line}");
         }
-        for line in ["put a --consistency=s", "lease grant 5", "role add watch"] {
+        for line in ["put a --consistency=s", "lease grant 5", "role add watch", "member add a"] {
             assert_eq!(CommandPurpose::classify(line), CommandPurpose::Write, "{line}");
         }
         assert_eq!(

@@ -15,6 +15,7 @@ pub mod replay;
 pub mod table;
 
 use crc32c::crc32c;
+use serde_json::Value;
 
 use crate::lesson::{Lesson, Step, plain_text};
 
@@ -49,10 +50,29 @@ pub fn sanitize_name(name: &str) -> String {
 /// lesson's title and on what the step asks for, so progress survives other edits of the file.
 /// Browsers store these keys, so they must not change between releases.
 pub fn file_step_key(lesson: &Lesson, step: &Step) -> String {
-    let goals = step.task.goals.iter().map(|goal| plain_text(&goal.say));
-    let code = step.task.exercise.iter().map(|exercise| exercise.code.clone());
-    let checksum = crc32c(goals.chain(code).collect::<String>().as_bytes());
+    let mut asked = String::new();
+    for goal in &step.task.goals {
+        asked += &plain_text(&goal.say);
+        asked += &values_of(&serde_json::to_value(&goal.when).unwrap_or_default()).join(" ");
+    }
+    asked += &values_of(&serde_json::to_value(&step.task.exercise).unwrap_or_default()).join(" ");
+    let checksum = crc32c(asked.as_bytes());
     format!("{FILE_LESSON_PREFIX}{} {checksum:08x}/{}", sanitize_name(&lesson.title), step.id)
+}
+
+/// The strings and numbers in `value`, sorted. They are what the author wrote, so they stay the
+/// same when a later release adds, renames or reorders fields.
+fn values_of(value: &Value) -> Vec<String> {
+    let mut values = match value {
+        Value::Null | Value::Bool(_) => Vec::new(),
+        Value::Number(number) => vec![number.to_string()],
+        Value::String(text) => vec![text.clone()],
+        Value::Array(items) => items.iter().flat_map(values_of).collect(),
+        Value::Object(fields) => fields.values().flat_map(values_of).collect(),
+    };
+    values.retain(|value| !value.is_empty() && value != "0");
+    values.sort_unstable();
+    values
 }
 
 /// Splits `LESSON/STEP` into its two parts. The lesson can be a URL.

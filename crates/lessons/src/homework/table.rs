@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
 use super::file::{BadFile, StudentAnswer, Submission, TaskWork};
@@ -29,6 +30,8 @@ pub struct SubmittedFile {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AnswerCheck {
     pub step_key: String,
+    /// The checksum of the task, because an external lesson can change while outcomes are kept.
+    pub task_checksum: u32,
     pub variant: Option<u64>,
     pub answer: StudentAnswer,
     /// Whether the file says that the answer solved the task in another build of the site.
@@ -92,7 +95,14 @@ impl Cell {
         let variant = variant.filter(|_| task.incident.is_some());
         let (step_key, is_other_release) = (column.step_key.clone(), work.release != release);
         let is_solved_elsewhere = work.solved && is_other_release;
-        let check = |answer| AnswerCheck { step_key, variant, answer, is_solved_elsewhere };
+        let task_checksum = || crc32c(&serde_json::to_vec(task).unwrap_or_default());
+        let check = |answer| AnswerCheck {
+            step_key,
+            task_checksum: task_checksum(),
+            variant,
+            answer,
+            is_solved_elsewhere,
+        };
         let predicted = task.predict.as_ref().zip(work.prediction);
         Cell {
             check: work.answer.clone().map(check),

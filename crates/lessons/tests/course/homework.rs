@@ -227,6 +227,7 @@ fn failed_attempt_earns_no_credit_and_never_overrides_solution() {
     work.record_prediction(Some(1), false);
     work.record_attempt(moves(1), "a".into());
     let check = AnswerCheck {
+        task_checksum: 0,
         step_key: String::new(),
         variant: None,
         answer: moves(1),

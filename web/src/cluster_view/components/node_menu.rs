@@ -44,7 +44,7 @@ pub fn NodeActions(props: &Props) -> Html {
     let (control, actions) = (use_view_control(), use_actions());
     let (has_details, is_live) =
         use_view((), |state, ()| (state.popover == PopoverMode::Details, state.live.is_some()));
-    // Only those who use the keyboard are shown the shortcuts.
+    // Shortcuts apply only to a node that was selected with the keyboard.
     let has_keys = use_view((), |state, ()| state.is_keyboard_selection);
     let Some((view, wanted)) = use_view(props.node, menu_state) else { return html! {} };
     let mut items = fault_actions(&view, is_live);
@@ -136,7 +136,7 @@ pub(crate) fn role_actions(
     let mut items = Vec::new();
     if !is_down(view) && view.role != Role::Leader {
         let transfer = Action::Transfer(node);
-        items.push(item("elect", text::ELECT, menu_hints::ELECT, "Alt+E", Action::Elect(node)));
+        items.push(item("elect", text::ELECT, menu_hints::ELECT, "Alt+A", Action::Elect(node)));
         items.push(item("transfer", text::TRANSFER, menu_hints::TRANSFER, "Alt+L", transfer));
     }
     if view.role == Role::Learner {
