@@ -91,7 +91,7 @@ fn open(control: &Controller, previous: String) {
     match unsaved.filter(|_| destination.role() == ClusterRole::Guest) {
         None => replace(control, destination),
         Some(address)
-            if address == url::fragment() && !control.store.read().clusters.is_guest() =>
+            if address == url::fragment() && control.engine.shown() == ClusterRole::Own =>
         {
             resume(control, ClusterRole::Guest)
         }
@@ -121,7 +121,7 @@ fn ask(control: &Controller, address: String, previous: String) {
         on_confirm: control.on(|it| replace(it, Destination::current())),
         on_cancel: control
             .on(move |it| url::push_link(&url::with_fragment(&previous), it.engine.shown())),
-        on_show: (!control.store.read().clusters.is_guest()).then_some(on_show),
+        on_show: (control.engine.shown() == ClusterRole::Own).then_some(on_show),
     })));
 }
 
