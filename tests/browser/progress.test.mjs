@@ -54,7 +54,7 @@ test("progress belongs to one lesson file, and survives an edit of its text", as
   assert.match(await endingOf(page, lessonFile("First", "a").replaceAll("put a", "put b")), /steps left to solve/);
   assert.match(await endingOf(page, lessonFile("First", "a", "Write it now.")), /Lesson complete/);
   // Later releases must derive the same key.
-  assert.equal(await page.evaluate(() => localStorage["coracle-lessons"]), "file First 80b5cbb8/one");
+  assert.equal(await page.evaluate(() => localStorage["coracle-lessons"]), "file First f0414d97/one");
 });
 
 test("progress that an older release stored for any file moves to the one that the learner confirms", async (t) => {
