@@ -115,7 +115,9 @@ test("Firefox edits a key in the console", { skip }, async (t) => {
   await ctl(["put", "config", "a"]);
   const tab = await firefox(t);
   await tab.visit(`${url}/?console#keys&key=config`);
-  await tab.click(testId("edit"));
+  await shows(tab, testId("value"), "a");
+  await tab.until("document.fonts.ready.then(() => true)");
+  await tab.click(`${testId("edit")}:enabled`);
   await tab.click(testId("edit-value"));
   await tab.press("b");
   await tab.click(testId("save"));

@@ -144,7 +144,7 @@ test("each homework has its own table, whose marks follow a change of the lesson
   const address = `${CORACLE_URL}own.md`;
   let key = "typo";
   const step = () => `#| step: one\n#| goal: {say: Write it., write: ${key}}\n#| solution: put ${key} 1\n#| mistake: get a`;
-  const lesson = () => `---\ntitle: Own\nminutes: 1\nabout: A test.\n---\n## One\nWrite it.\n\`\`\`coracle\n${step()}\n\`\`\`\n`;
+  const lesson = () => `---\ntitle: Own\nminutes: 1\nabout: A test.\n---\n## One\nWrite it.\n\`\`\`coracle\n${step()}\n\`\`\`\nDone.\n`;
   await page.route(address, (route) => route.fulfill({ contentType: "text/markdown", body: lesson() }));
   await visit(page, `#lesson=${address}`);
   await prepared(page, "one");
