@@ -2,5 +2,5 @@
 import { test } from "node:test";
 import { checkCourse } from "./course.mjs";
 
-test("every step is legible and shows what it mentions, and a sample is solved by keyboard", (t) =>
+test("steps are legible and show what they mention, and a sample is solved by keyboard", (t) =>
   checkCourse(t, 1));

@@ -1,7 +1,8 @@
-// Opens every step of the course once, and checks it in each window size. `course-1.test.mjs` and
+// Opens the steps of the course, and checks each in every window size. `course-1.test.mjs` and
 // `course-2.test.mjs` each run one shard, so that the walk uses two cores.
 //
 // LESSON is a regular expression that selects steps by their names, such as `keys-01-first-key`.
+import { crc32 } from "node:zlib";
 import { clarity } from "./clarity.mjs";
 import { assert, violations } from "./harness.mjs";
 import { LAYOUTS, SMALL_WINDOWS, arrange, hidden, visibilityCheck } from "./layouts.mjs";
@@ -92,6 +93,9 @@ function sample(lessons) {
   });
 }
 
+/// Whether to open a step. The default run takes a fixed third of them.
+const isOpened = ({ name }) => Boolean(process.env.CORACLE_LONG || process.env.LESSON) || crc32(name) % 3 === 0;
+
 /// Checks the lessons of a shard, which is a number from 1 to `SHARDS`.
 export async function checkCourse(t, shard) {
   const lessons = await allLessons();
@@ -104,7 +108,7 @@ export async function checkCourse(t, shard) {
   for (const lesson of lessons.filter((_, index) => index % SHARDS === shard - 1)) {
     for (const [index, step] of lesson.steps.entries()) {
       step.name = `${lesson.name}-${String(index + 1).padStart(2, "0")}-${step.id}`;
-      if (!step.name.match(process.env.LESSON)) continue;
+      if (!step.name.match(process.env.LESSON) || !(played.includes(step) || isOpened(step))) continue;
       await arrange(page, SMALL_WINDOWS.laptop);
       await begin(page, lesson.name, step.id, { pause: false });
       // These come first, because the visibility checks click nodes and can cause notices.

@@ -54,6 +54,15 @@ for (const viewport of [PHONE, SMALL_PHONE]) {
   });
 }
 
+test("a scenario's buttons have room for their labels on a small phone", async (t) => {
+  const page = await openPage(t, "#laboratory", { ...QUICK, viewport: SMALL_PHONE });
+  await choose(page, "scenarios", "scenario-stale-read");
+  const buttons = id(page, "guide").locator("nav button");
+  await buttons.last().waitFor();
+  const squeezed = (all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.textContent);
+  assert.deepEqual([await buttons.evaluateAll(squeezed), await coveredControls(page)], [[], []]);
+});
+
 test("typing without the terminal's focus only types, even with a node selected", async (t) => {
   const { page, first } = await visitor(t, QUICK);
   await lab(page).act({ isolate: first });

@@ -165,6 +165,22 @@ test("a rewind shows an expired lease and a command's unfinished trace", async (
   assert.deepEqual(await panels(page), shown);
 });
 
+test("a rewind shows a command as finished from the moment of its response, also after a replay", async (t) => {
+  const { page } = await visitor(t, QUICK);
+  const before = await nextTick(page);
+  await advance(page, 200);
+  await id(page, "write").click();
+  await advance(page, 2_000);
+  for (const isReplayed of [false, true]) {
+    if (isReplayed) await lab(page).load(await lab(page).save());
+    await rewind(page, before + 1_000);
+    assert.deepEqual(await terminal(page), ["put x 1 → OK"]);
+    await rewind(page, before);
+    assert.deepEqual(await terminal(page), []);
+    await choose(page, "past", "to-now");
+  }
+});
+
 test("a write that a follower has forwarded is on its way to the leader", async (t) => {
   const page = await openPage(t, "#laboratory", QUICK);
   await lab(page).start({ storage: "memory", leader: 2 });

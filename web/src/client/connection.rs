@@ -183,6 +183,7 @@ impl Connection {
             Report::Storage(_)
             | Report::File { .. }
             | Report::Began { .. }
+            | Report::CommandsAt(_)
             | Report::ReplayRestarted
             | Report::Typed { .. } => true,
         }

@@ -22,6 +22,7 @@ impl State {
                 self.runs.clear();
                 self.clear_run_data();
             }
+            Report::CommandsAt(time) => self.runs.stamp(time),
             Report::Typed { id, text } => self.runs.push(id, OutputSource::Stdin, text.as_bytes()),
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
             Report::Packet { id, node, at, body } => self.runs.record_packet(id, node, at, &body),

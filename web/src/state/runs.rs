@@ -111,6 +111,7 @@ impl CommandRun {
         let checkpoint =
             OutputCheckpoint { at, bytes_printed: self.bytes_printed, exit_code: self.exit_code };
         match self.checkpoints.last_mut() {
+            Some(last) if *last == OutputCheckpoint { at: last.at, ..checkpoint } => {}
             Some(last) if last.at == at => *last = checkpoint,
             _ => self.checkpoints.push(checkpoint),
         }
@@ -278,13 +279,16 @@ impl CommandRuns {
         }
     }
 
-    /// Stamps all output since the last frame with the virtual time `at`.
-    pub(crate) fn checkpoint(&mut self, at: Nanos) {
-        for id in std::mem::take(&mut self.changed) {
-            if let Some(run) = self.find(id) {
-                run.checkpoint(at);
-            }
+    /// Stamps all output that has no time yet with the virtual time `at`.
+    pub(crate) fn stamp(&mut self, at: Nanos) {
+        for run in self.all.iter_mut().filter(|run| self.changed.contains(&run.id)) {
+            Rc::make_mut(run).checkpoint(at);
         }
+    }
+
+    /// Like [`CommandRuns::stamp`], at the end of a frame.
+    pub(crate) fn checkpoint(&mut self, at: Nanos) {
+        self.stamp(at);
         self.changed.clear();
     }
 

@@ -500,6 +500,7 @@ impl Conductor {
             1 => burst.remove(0),
             _ => Action::Burst(burst),
         };
+        self.reports.push(Report::CommandsAt(self.now));
         // Each command has already been checked.
         let _ = self.act(action);
     }

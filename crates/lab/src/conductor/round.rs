@@ -678,6 +678,7 @@ impl Conductor {
     }
 
     fn on_client_tasks_finished(&mut self, ended: Vec<(Nanos, FinishedTask)>) {
+        let reported = self.reports.len();
         for report in self.client.take_reports() {
             let ui_id = |id: &u64| self.command_ids.get(id).copied();
             let translated = match report {
@@ -691,6 +692,9 @@ impl Conductor {
                 other => Some(other),
             };
             self.reports.extend(translated);
+        }
+        if self.reports.len() > reported {
+            self.reports.push(Report::CommandsAt(self.now));
         }
         for (at, end) in ended {
             match end {

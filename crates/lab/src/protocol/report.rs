@@ -26,6 +26,9 @@ pub enum Report {
         id: u64,
         text: String,
     },
+    /// The virtual time of the preceding reports about commands. At full speed, the next frame is
+    /// much later.
+    CommandsAt(Nanos),
     /// Output of a command.
     Output {
         id: u64,

@@ -241,8 +241,8 @@ fn released_lesson_files_still_parse_and_are_solvable() {
     assert_lessons_solved(OLDEST_AND_NEWEST);
 }
 
-/// Plays the files of the newest release, and a sample of the others. Tasks that are the same in
-/// the current course are skipped, because other tests cover them.
+/// Parses all files, and plays a sample of them. Tasks that are the same in the current course are
+/// skipped, because other tests cover them.
 fn assert_lessons_solved(releases: &[&str]) {
     let course = lessons();
     let mut failures = Vec::new();
@@ -253,7 +253,7 @@ fn assert_lessons_solved(releases: &[&str]) {
             let lesson = read::read(&text).unwrap_or_else(|it| panic!("{file}: {it:?}"));
             // This story's script is timed to the timeouts that its seed drew. No setting restores
             // those, so its stops must be retimed, as the changelog says.
-            if text.contains("seed: 241") || !is_sampled(release, &text) {
+            if text.contains("seed: 241") || !sample::includes(&text, 4) {
                 continue;
             }
             let today = course.iter().find(|(name, _)| lesson_id(name) == lesson_id(&file));

@@ -200,7 +200,7 @@ impl Conductor {
             }
             _ => return,
         };
-        self.reports.push(report);
+        self.reports.extend([report, Report::CommandsAt(self.now)]);
     }
 
     fn retry_with_steering(&mut self, request: u64) {
