@@ -194,7 +194,9 @@ const IN_LABORATORY = {
   async crashOrRestart(walker) {
     const { page } = walker;
     await walker.toPresent();
-    const { nodes } = await lab(page).state();
+    const { nodes, links } = await lab(page).state();
+    // In the scenario's partition, a crash would leave no quorum.
+    if (links.some(({ cut }) => cut)) return;
     const chosen = nodes.find(({ up }) => !up) ?? walker.pick(nodes);
     await node(page, chosen.id).locator(css.NODE_BODY).click();
     await id(page, chosen.up ? "action-crash" : "action-restart").click();
