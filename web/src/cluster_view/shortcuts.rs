@@ -1,8 +1,8 @@
 //! Keyboard shortcuts. `strings::labels::shortcuts::ALL` lists them for visitors.
 //!
 //! A letter alone always starts a command in the terminal, so that typing never changes the
-//! cluster. Shortcuts with a letter need Alt, and avoid D, E and F, which open the browser's address
-//! bar and menus.
+//! cluster. Shortcuts with a letter need Alt, and avoid D, E and F, which open the browser's
+//! address bar and menus.
 
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 
