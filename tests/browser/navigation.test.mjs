@@ -221,3 +221,12 @@ test("only the visitor's own writes in memory make the browser ask before a relo
   await succeeds(page, "member add four --learner --peer-urls=http://node4:2380");
   assert.equal(await asks(), true);
 });
+
+test("the front page shows the present although the laboratory was rewound", async (t) => {
+  const { page } = await visitor(t, QUICK);
+  await succeeds(page, "put a 1");
+  await rewind(page, 100);
+  await go(page, "");
+  await sees(id(page, "tour"));
+  assert.deepEqual(await terminal(page), ["put a 1 → OK"]);
+});

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, NodeNumber, PacketId, Report, Speed};
 
-use super::classroom::ClassroomMsg;
+use super::classroom::{ClassroomMsg, ClassroomView};
 use super::confirmation::Confirmation;
 use super::contents::{PastContents, StoreContents};
 use super::display::DisplayOptions;
@@ -185,6 +185,10 @@ impl State {
         if matches!(change, ClassroomMsg::Step(_) | ClassroomMsg::View(_)) {
             self.display = DisplayOptions::default();
             (self.workspace, self.view.popover) = (Workspace::default(), PopoverMode::Closed);
+        }
+        // The front page has no timeline with which to return to the present.
+        if matches!(change, ClassroomMsg::View(ClassroomView::Tour)) {
+            self.playback.rewind(&mut self.view.lab, None);
         }
         if matches!(change, ClassroomMsg::Step(_)) {
             self.view.notices.clear();
