@@ -22,4 +22,4 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo install --locked --version 0.22.1 cargo-audit
       - run: cargo audit --deny warnings
-      - run: cargo audit --deny warnings --file crates/concurrency/Cargo.lock
+      - run: cargo audit --deny warnings --file clients/rust/concurrency/Cargo.lock

@@ -1,5 +1,5 @@
 // Lesson files as authors and their editors write them. The reader's own tests have further forms
-// (crates/lessons/src/read/spelling_tests.rs).
+// (lab/lessons/src/read/spelling_tests.rs).
 import { test } from "node:test";
 import { assert } from "./harness.mjs";
 import { prepared } from "./learner.mjs";

@@ -12,7 +12,7 @@ import { settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
 const STOPS = (await allLessons()).find(({ name }) => name === "raft").steps;
-const SAMPLE = await readFile("crates/lessons/tests/samples/homework-1.json", "utf8");
+const SAMPLE = await readFile("lab/lessons/tests/samples/homework-1.json", "utf8");
 
 /// Opens the front page. `look` adds the problems of the current screen to `problems`.
 async function frontPage(t, viewport) {

@@ -80,7 +80,7 @@ async function play(page, lesson, step) {
   assert.deepEqual(await inEachWindow(page, await visibilityChecks(page, step)), []);
 }
 
-/// The steps to play. `crates/lessons/tests/course` plays every step without a page, so the default
+/// The steps to play. `lab/lessons/tests/course` plays every step without a page, so the default
 /// run takes only the last step of a lesson, and only if it shows a picture that is new to the sample.
 function sample(lessons) {
   const playable = lessons.map(({ steps }) => steps.filter(isPlayable));

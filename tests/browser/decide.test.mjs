@@ -1,4 +1,4 @@
-// "You are the node" in the page. `crates/lessons/tests/course/decide.rs` tries many more.
+// "You are the node" in the page. `lab/lessons/tests/course/decide.rs` tries many more.
 import { test } from "node:test";
 import { button, isClear, openClass } from "./class.mjs";
 import { firefox } from "./firefox.mjs";

@@ -1,4 +1,4 @@
-// The two steps in which a learner discovers a rule. `crates/lessons/tests/course/discover.rs` tests
+// The two steps in which a learner discovers a rule. `lab/lessons/tests/course/discover.rs` tests
 // their experiments without a page.
 import { test } from "node:test";
 import { clarity } from "./clarity.mjs";

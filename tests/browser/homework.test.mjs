@@ -297,7 +297,7 @@ test("a task's page says for whom it records, or how to have the work recorded",
 });
 
 test("a ZIP is graded with its paths, and code of an earlier release is tested again", async (t) => {
-  const sample = await readFile(new URL("../../crates/lessons/tests/samples/homework-1.json", import.meta.url), "utf8");
+  const sample = await readFile(new URL("../../lab/lessons/tests/samples/homework-1.json", import.meta.url), "utf8");
   const ada = JSON.parse(sample);
   const gaveUp = { ...ada.tasks[EXERCISE], answer: { code: await code("wrong-two-attempts") } };
   const moodle = `Zoë ${"Long-Name ".repeat(8)}_4711_assignsubmission_file/homework-Ada.json`;

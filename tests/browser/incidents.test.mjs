@@ -1,4 +1,4 @@
-// Steps whose cause is hidden. `crates/lessons/tests/course` plays all of them, without a page.
+// Steps whose cause is hidden. `lab/lessons/tests/course` plays all of them, without a page.
 import { test } from "node:test";
 import { assert, lab, violations } from "./harness.mjs";
 import { LAYOUTS, arrange, hidden } from "./layouts.mjs";

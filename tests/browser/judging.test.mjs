@@ -1,4 +1,4 @@
-// How the page answers a learner's attempts, and how time waits. `crates/lessons/tests/course` judges
+// How the page answers a learner's attempts, and how time waits. `lab/lessons/tests/course` judges
 // many more answers, without a page. Time plays as it does for a learner, by ticks of its clock.
 import { test } from "node:test";
 import { assert, lab, violations } from "./harness.mjs";

@@ -1,4 +1,4 @@
-// The questions' static pages, their index, and their live figures. crates/lessons/tests/course
+// The questions' static pages, their index, and their live figures. lab/lessons/tests/course
 // checks natively that each step shows what its caption says.
 import { readFile, readdir } from "node:fs/promises";
 import { test } from "node:test";

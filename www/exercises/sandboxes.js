@@ -1,5 +1,5 @@
 // Gives each client of a run a QuickJS runtime, which has no network, no storage and no object of
-// this worker. Only texts go in and out (crates/exercises/src/sandbox.rs).
+// this worker. Only texts go in and out (lab/exercises/src/sandbox.rs).
 import variant from "@jitl/quickjs-wasmfile-release-sync";
 import { newQuickJSWASMModuleFromVariant, newVariant } from "quickjs-emscripten-core";
 

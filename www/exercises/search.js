@@ -4,7 +4,7 @@ import { Sandboxes } from "./sandboxes.js";
 
 /**
  * @typedef {object} Programs
- * @property {WebAssembly.Module} checker crates/exercises
+ * @property {WebAssembly.Module} checker lab/exercises
  * @property {WebAssembly.Module} interpreter QuickJS
  * @property {string} guest the code of guest/main.js
  *
@@ -17,7 +17,7 @@ import { Sandboxes } from "./sandboxes.js";
  */
 
 /**
- * Returns the `Verdict` of crates/lessons/src/exercise.rs in JSON.
+ * Returns the `Verdict` of lab/lessons/src/exercise.rs in JSON.
  * @type {(task: Task, onProgress?: (passed: number) => void) => Promise<string>}
  */
 export async function search({ programs, exercise, code, first = 0, more = 0 }, onProgress) {

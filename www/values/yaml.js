@@ -1,4 +1,4 @@
-// Decodes YAML from the events of a parser in WebAssembly (crates/yaml).
+// Decodes YAML from the events of a parser in WebAssembly (web/yaml).
 import init, { events } from "./coracle-yaml.js";
 import { DEPTH, spend } from "./tree.js";
 

@@ -20,7 +20,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const PEM_COLUMNS: usize = 64;
 /// A marker file from which Coracle detects that it runs in the container image
-/// (`crates/tools/src/utl/image.rs`).
+/// (`native/tools/src/utl/image.rs`).
 const MARKER: &str = "etc/coracle-image";
 const MARKER_TEXT: &str = "With this file, Coracle detects that it runs in its container image.\n";
 const WORKING_DIR: &str = "/var/lib/etcd";

@@ -20,9 +20,9 @@ use crate::{package_docs, paths, setup};
 pub(crate) const DIRECTORY: &str = "exercises";
 /// The exercises' sources, apart from the code that they share with the laboratory.
 const SOURCES: [&str; 6] = [
-    "crates/exercises/src",
-    "crates/gateway/src",
-    "crates/lessons/src",
+    "lab/exercises/src",
+    "core/gateway/src",
+    "lab/lessons/src",
     "edge/js/client",
     "web",
     "www/exercises",
@@ -84,7 +84,7 @@ pub(crate) fn write_loader(
 }
 
 /// Builds the files that the latest loader refers to, and returns each with its path in the site.
-/// `programs` contains the files of `crates/exercises` and `web/class`.
+/// `programs` contains the files of `lab/exercises` and `web/class`.
 pub(crate) fn files(
     programs: Vec<(PathBuf, PathBuf)>,
     work: &Path,

@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the fuzz target of the HTTP/2 server with libFuzzer.
 //!
 //! The stable compiler can measure coverage, so neither a nightly compiler nor cargo-fuzz is
-//! needed. These would add AddressSanitizer, but `crates/http2` has no unsafe code.
+//! needed. These would add AddressSanitizer, but `native/http2` has no unsafe code.
 
 use std::fs;
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ pub(crate) fn fuzz(options: &Options) -> Result<()> {
     fs::create_dir_all(&corpus)?;
     let mut command = cargo();
     command.env("RUSTFLAGS", FLAGS.join(" "));
-    command.args(["run", "--release", "--locked", "--manifest-path=crates/http2/fuzz/Cargo.toml"]);
+    command.args(["run", "--release", "--locked", "--manifest-path=native/http2/fuzz/Cargo.toml"]);
     // An explicit `--target` keeps the instrumentation flags from applying to build scripts, which
     // do not link libFuzzer.
     command.args(["--target=host-tuple", "--target-dir"]).arg(&directory);

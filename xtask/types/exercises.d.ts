@@ -1,6 +1,6 @@
 // Types for www/exercises.
 
-/** The script that wasm-bindgen generates for crates/exercises. */
+/** The script that wasm-bindgen generates for lab/exercises. */
 declare module "*/checker.js" {
   export default function init(options: { module_or_path: WebAssembly.Module }): Promise<void>;
   export function runs(): number;
@@ -12,7 +12,7 @@ declare module "*/checker.js" {
   ): string;
 }
 
-/** What crates/exercises/src/diagram.rs writes. */
+/** What lab/exercises/src/diagram.rs writes. */
 interface ExerciseRun {
   clients: string[];
   /** The key or the prefix that heads the store's lane, or "". */
@@ -24,7 +24,7 @@ interface ExerciseRun {
   events: RunEvent[];
 }
 
-/** See crates/exercises/src/event.rs. The optional fields belong to single kinds. */
+/** See lab/exercises/src/event.rs. The optional fields belong to single kinds. */
 interface RunEvent {
   kind: "call" | "return" | "request" | "arrival" | "answer" | "error" | "log" | "cache" | "revision"
     | "resource" | "crash" | "absence" | "recovery" | "fault" | "note" | "failure";

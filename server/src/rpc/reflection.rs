@@ -2,7 +2,7 @@
 //! services, so that `grpcurl` and similar tools need no `.proto` files. Enabled by
 //! `--enable-grpc-reflection`, which etcd does not have. W-09.
 //!
-//! The descriptors are those of `crates/api/proto` and `server/proto`, as the code generator wrote
+//! The descriptors are those of `api/proto` and `server/proto`, as the code generator wrote
 //! them. They are not secret, so callers need no permissions.
 
 use std::collections::{HashSet, VecDeque};

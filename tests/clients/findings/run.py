@@ -11,7 +11,7 @@ Arguments select the cases whose names contain one of them.
 |---|---|
 | CORACLE_FINDINGS_RUNS | the runs of each wrong and each corrected program (default: 10) |
 | CORACLE_FINDINGS_JOBS | the clusters that run at once (default: 8) |
-| CORACLE_FINDINGS_BLESS | if set, rewrites the records in crates/checks/tests/recorded |
+| CORACLE_FINDINGS_BLESS | if set, rewrites the records in faults/checks/tests/recorded |
 """
 
 import gzip
@@ -30,7 +30,7 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-RECORDED = ROOT / "crates/checks/tests/recorded"
+RECORDED = ROOT / "faults/checks/tests/recorded"
 MAX_RECORD_BYTES = 40_000
 DEBIAN_GOPATH = Path("/usr/share/gocode")
 # Only catches a hung run.

@@ -1,4 +1,4 @@
-//! Triggers the errors in etcd's error table (`crates/api/src/error.rs`) and checks their codes and
+//! Triggers the errors in etcd's error table (`api/src/error.rs`) and checks their codes and
 //! messages. Errors that also exist in etcd 3.5.1 are triggered on both servers.
 //!
 //! | errors | triggered by |

@@ -1,4 +1,4 @@
-// The only way out of a client's interpreter: texts for crates/exercises/src/sandbox.rs.
+// The only way out of a client's interpreter: texts for lab/exercises/src/sandbox.rs.
 
 /** sandboxes.js defines it. @type {(json: string) => void} */
 const send = Reflect.get(globalThis, "sendToHost");

@@ -1,5 +1,5 @@
 // Runs in each client's interpreter before the student's code: connects the npm package's client to
-// the virtual network, and takes the inputs of crates/exercises/src/sandbox.rs.
+// the virtual network, and takes the inputs of lab/exercises/src/sandbox.rs.
 //
 // The client uses globals while it loads, so these two imports come first.
 import { seedRandom } from "./platform.js";

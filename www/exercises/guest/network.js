@@ -1,4 +1,4 @@
-// The endpoints of the etcd client. Their requests go to crates/exercises/src/run/requests.rs.
+// The endpoints of the etcd client. Their requests go to lab/exercises/src/run/requests.rs.
 import { SEND } from "../../../edge/js/client/endpoint.js";
 import { emit } from "./host.js";
 import { lockLines, sendingLine } from "./lines.js";

@@ -15,9 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use regex::Regex;
 
 use crate::root;
-
-/// The directories with Rust tests and with the browser and client test scripts.
-const DIRECTORIES: [&str; 5] = ["core", "server", "web", "crates", "tests"];
+use crate::text::PACKAGES;
 
 struct Requirement {
     label: String,
@@ -191,8 +189,11 @@ fn a_name_may_carry_several_labels() {
 /// The path and text of each file that may contain tests.
 fn sources() -> Result<Vec<(String, String)>> {
     let mut sources = Vec::new();
-    let mut directories: Vec<PathBuf> =
-        DIRECTORIES.iter().map(|directory| root().join(directory)).collect();
+    let mut directories: Vec<PathBuf> = PACKAGES
+        .iter()
+        .filter(|it| **it != "xtask")
+        .map(|directory| root().join(directory))
+        .collect();
     while let Some(directory) = directories.pop() {
         // Skip a directory that does not exist.
         let Ok(entries) = fs::read_dir(&directory) else { continue };

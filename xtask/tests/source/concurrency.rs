@@ -1,4 +1,4 @@
-//! Checks that `crates/concurrency-lint` mirrors `crates/concurrency`, which is linted through it.
+//! Checks that `clients/rust/concurrency-lint` mirrors `clients/rust/concurrency`, which is linted through it.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ fn manifest_summary(package: &Value) -> BTreeSet<String> {
 fn the_linted_copy_has_the_same_dependencies_and_targets() -> Result<()> {
     let workspace = packages(".")?;
     let copy = workspace.iter().find(|it| it["name"] == "coracle-concurrency-lint");
-    let original = &packages("crates/concurrency")?[0];
+    let original = &packages("clients/rust/concurrency")?[0];
     assert_eq!(
         manifest_summary(copy.context("the workspace has no such member")?),
         manifest_summary(original)

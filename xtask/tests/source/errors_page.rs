@@ -1,4 +1,4 @@
-//! Generates and checks `docs/results/errors.md` from `crates/api/src/error.rs` and from
+//! Generates and checks `docs/results/errors.md` from `api/src/error.rs` and from
 //! `tests/data/errors.txt`, which names a test for each error.
 //!
 //! The tests are listed by hand, because a search cannot tell a test that triggers an error from
@@ -75,7 +75,7 @@ fn page(source: &str, list: &str) -> Result<String> {
 
 #[test]
 fn every_error_has_a_test_or_a_reason() -> Result<()> {
-    let source = fs::read_to_string(root().join("crates/api/src/error.rs"))?;
+    let source = fs::read_to_string(root().join("api/src/error.rs"))?;
     let page = page(&source, &fs::read_to_string(root().join(TESTS))?)?;
     if std::env::var_os("CORACLE_BLESS").is_some() {
         fs::write(root().join(PAGE), &page)?;

@@ -1,6 +1,6 @@
 //! Generates and checks the list of finding kinds in `docs/troubleshooting.md`.
 
-#[path = "../../../crates/ctl/src/findings/kind.rs"]
+#[path = "../../../api/ctl/src/findings/kind.rs"]
 #[expect(unreachable_pub, reason = "coracle-ctl exports this type")]
 mod kind;
 

@@ -8,7 +8,10 @@ use std::sync::LazyLock;
 use crate::root;
 
 /// All directories with Rust code.
-const PACKAGES: [&str; 8] = ["core", "crates", "edge", "server", "tests", "web", "worker", "xtask"];
+pub(crate) const PACKAGES: [&str; 12] = [
+    "api", "clients", "core", "edge", "faults", "lab", "native", "server", "tests", "web",
+    "worker", "xtask",
+];
 
 /// All Rust files that are not generated.
 pub(crate) static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);

@@ -66,7 +66,7 @@ fn wide_lines(sources: &[Source]) -> Vec<String> {
             let columns = line.chars().count();
             // The table of errors contains etcd's texts unbroken, so that they can be found by a
             // search.
-            let is_error_text = source.path == "crates/api/src/error.rs" && line.ends_with("\";");
+            let is_error_text = source.path == "api/src/error.rs" && line.ends_with("\";");
             if columns > LINE_COLUMNS_MAX && !is_error_text {
                 violations.push(source.violation(number, &format!("{columns} columns")));
             }
@@ -256,14 +256,14 @@ fn core_does_not_depend_on_a_platform() {
         "core/src/checksum.rs",
     ];
     let core = |source: &Source| {
-        (source.is_in("core/src") || source.is_in("crates/api/src"))
+        (source.is_in("core/src") || source.is_in("api/src"))
             && !source.is_test()
             && !exceptions.contains(&source.path.as_str())
     };
     enforce(
         "core has no clock, file, socket, thread, randomness or platform in it",
         forbid_in_code(core, &forbidden),
-        &[("core/src/raft", "use std::fs;"), ("crates/api/src", "let now = Instant::now();")],
+        &[("core/src/raft", "use std::fs;"), ("api/src", "let now = Instant::now();")],
     );
 }
 
@@ -314,14 +314,14 @@ fn node_components_neither_extend_nor_hold_the_node() {
 #[test]
 fn only_servers_and_tests_use_grpc() {
     let is_restricted = |source: &Source| {
-        !["server", "crates/tools/src/client", "tests", "xtask/tests"]
+        !["server", "native/tools/src/client", "tests", "xtask/tests"]
             .iter()
             .any(|package| source.is_in(package))
     };
     enforce(
         "gRPC is confined to the server, the tools' client and tests",
         forbid_in_code(is_restricted, &["tonic::", "tonic_prost::"]),
-        &[("core/src", "use tonic::Status;"), ("crates/tools/src", "use tonic_prost::Codec;")],
+        &[("core/src", "use tonic::Status;"), ("native/tools/src", "use tonic_prost::Codec;")],
     );
 }
 

@@ -31,14 +31,14 @@ fn etcd_client_crate_works_with_coracle() -> Result<()> {
     run(&mut command, &cluster)
 }
 
-/// Runs the tests of the `concurrency` crate (`crates/concurrency/tests/recipes.rs`), in which
+/// Runs the tests of the `concurrency` crate (`clients/rust/concurrency/tests/recipes.rs`), in which
 /// etcdctl and `coracle ctl` compete for the same locks and elections.
 #[test]
 #[ignore = "needs --long and protoc"]
 fn concurrency_crate_passes_its_recipe_tests() -> Result<()> {
     let etcdctl = from_environment("ETCDCTL35_BIN", "a real etcdctl")?;
     let cluster = start()?;
-    let mut command = cargo("test", Path::new("../crates/concurrency"))?;
+    let mut command = cargo("test", Path::new("../clients/rust/concurrency"))?;
     command.env("ENDPOINT", cluster.endpoint(0)).env("GO_ETCDCTL", etcdctl);
     command.env("CORACLE_BIN", coracle()?);
     let output = command.output().context("cannot start cargo")?;

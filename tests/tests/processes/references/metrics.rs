@@ -131,7 +131,7 @@ fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
 
     // Catch metrics that a member serves only in another state or with other flags.
     let name = Regex::new(r#""(coracle_\w+)["{]"#)?;
-    for dir in ["../crates/gateway/src", "../edge/src", "../server/src"] {
+    for dir in ["../core/gateway/src", "../edge/src", "../server/src"] {
         for found in name.captures_iter(&source_text(Path::new(dir))?) {
             ensure!(text.contains(&found[1]), "this test's member does not serve {}", &found[1]);
         }

@@ -226,7 +226,7 @@ mod long {
     #[test]
     #[ignore = "needs --long and protoc"]
     fn concurrency_crate_tolerates_every_fault_and_a_faulty_member() -> Result<()> {
-        let mut build = cargo("build", Path::new("../crates/concurrency"))?;
+        let mut build = cargo("build", Path::new("../clients/rust/concurrency"))?;
         stdout_on_success(build.args(["--example", "worker"]).output()?)?;
         let worker =
             fs::canonicalize(programs::scratch_dir()?.join("client-smoke/debug/examples/worker"))?;

@@ -3,9 +3,9 @@
 //!
 //! | directory | contents of its `generated` subdirectory |
 //! |---|---|
-//! | `crates/api/src` | etcd's messages |
+//! | `api/src` | etcd's messages |
 //! | `core/src/api` | the messages for members and the log |
-//! | `crates/gateway/src` | the descriptors of etcd's API |
+//! | `core/gateway/src` | the descriptors of etcd's API |
 //! | `server/src` | messages and descriptors of gRPC's own services |
 //! | `tests/src` | gRPC clients |
 //!
@@ -45,7 +45,7 @@ fn main() -> Result<()> {
     let descriptions = scratch.join("descriptors");
     fs::create_dir_all(&descriptions)?;
 
-    let proto = root.join("crates/api/proto");
+    let proto = root.join("api/proto");
     let descriptors = protox::compile(PROTOS, [&proto, &root.join("core/proto")])
         .context("a .proto file does not parse")?;
 
@@ -69,13 +69,13 @@ fn main() -> Result<()> {
     }
     builder.compile_fds(descriptors)?;
 
-    sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
+    sync(&messages, &root.join("api/src/generated"), check, |name| name != PEER_MESSAGES)?;
     sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
     sync(&services, &root.join("tests/src/generated"), check, |name| CLIENT_FILES.contains(&name))?;
     let is_etcd_proto = |name: &&str| *name != "peer.proto";
     let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(is_etcd_proto))?;
     fs::write(descriptions.join(DESCRIPTORS), etcd)?;
-    sync(&descriptions, &root.join("crates/gateway/src/generated"), check, |_| true)?;
+    sync(&descriptions, &root.join("core/gateway/src/generated"), check, |_| true)?;
 
     let grpc = scratch.join("grpc");
     fs::create_dir_all(&grpc)?;

@@ -1,4 +1,4 @@
-//! A programming exercise, and the verdict that `crates/exercises` gives on a solution.
+//! A programming exercise, and the verdict that `lab/exercises` gives on a solution.
 
 use serde::{Deserialize, Serialize};
 

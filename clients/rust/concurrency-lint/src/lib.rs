@@ -1,4 +1,4 @@
-//! Compiles the source of `crates/concurrency` inside the workspace, for clippy.
+//! Compiles the source of `clients/rust/concurrency` inside the workspace, for clippy.
 //!
 //! That crate cannot be a workspace member, because it needs protoc. Checked as a project of its
 //! own, it would compile a second copy of tokio, tonic and their macros.

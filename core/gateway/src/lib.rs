@@ -6,7 +6,7 @@
 //!                 {"header":{…}} ◄──reply── Method ◄── PutResponse, encoded ◄────────┘
 //! ```
 //!
-//! The conversion uses the protobuf descriptors of `crates/api/proto`, which `cargo xtask codegen`
+//! The conversion uses the protobuf descriptors of `api/proto`, which `cargo xtask codegen`
 //! writes to `generated/`, and the table of RPCs. So a new field, message or RPC needs no change
 //! here. Requests and replies are encoded messages: the native server passes them to its RPC layer,
 //! and hosts without gRPC decode them into the types of `coracle_core::api`.
