@@ -56,7 +56,7 @@ class ChangesTest(ApiTest):
         groups = json.loads(self.shell("kubectl get prometheusrule coracle -o json"))["spec"][
             "groups"
         ]
-        rules = (REPOSITORY / "xtask/packaging/prometheus/rules.yaml").read_text()
+        rules = (REPOSITORY / "deploy/prometheus/rules.yaml").read_text()
         self.assertEqual(sum(len(group["rules"]) for group in groups), rules.count("- alert:"))
 
     def test_harmful_changes_are_refused_with_steps(self):

@@ -19,7 +19,7 @@ from support import (
 )
 
 DIGEST = "sha256:" + "a" * 64
-FLAG_LIST = "xtask/packaging/chart/flags.yaml"
+FLAG_LIST = "deploy/chart/flags.yaml"
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
 IDS = {"runAsUser", "runAsGroup", "fsGroup"}
 MIRROR = "global: {imageRegistry: mirror.example/all/}\n"

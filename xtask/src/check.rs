@@ -461,7 +461,7 @@ impl PartContext<'_> {
             run(clippy.args(CLIPPY).env("PROTOC", setup::protoc()?))
         });
         self.check("prometheus-rules", || {
-            let tests = paths::root().join("xtask/packaging/prometheus/rules.test.yaml");
+            let tests = paths::root().join("deploy/prometheus/rules.test.yaml");
             run(Command::new(setup::promtool()?).args(["test", "rules"]).arg(tests))
         });
         for (name, mut command) in scripts::checks()? {

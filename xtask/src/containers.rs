@@ -60,7 +60,7 @@ fn add_time_zones(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The image's runtime configuration. `packaging/Dockerfile` has the same settings and explains
+/// The image's runtime configuration. `deploy/Dockerfile` has the same settings and explains
 /// them.
 fn image_config() -> Value {
     json!({
@@ -152,7 +152,7 @@ impl Blob {
 
 fn chart(dist: &Path) -> Result<PathBuf> {
     let archive = dist.join(format!("{CHART_PREFIX}{VERSION}.tgz"));
-    let mut command = tar(&archive, &paths::root().join("xtask/packaging"));
+    let mut command = tar(&archive, &paths::root().join("deploy"));
     // Dereference symlinks, because the chart's `rules.yaml` links to the Prometheus rules.
     run(command.args(["--gzip", "--dereference", "--transform=s/^chart/coracle/", "chart"]))?;
     Ok(archive)
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     fn packaging(file: &str) -> String {
-        fs::read_to_string(paths::root().join("xtask/packaging").join(file)).unwrap()
+        fs::read_to_string(paths::root().join("deploy").join(file)).unwrap()
     }
 
     #[test]

@@ -337,7 +337,7 @@ fn stage_files(binary: &Path, dist: &Path) -> Result<()> {
     for name in ETCD_NAMES {
         symlink("coracle", programs.join(name))?;
     }
-    let packaging = paths::root().join("xtask/packaging");
+    let packaging = paths::root().join("deploy");
     fs::create_dir_all(dist.join("kubernetes"))?;
     fs::create_dir_all(dist.join("prometheus"))?;
     for file in [

@@ -64,7 +64,7 @@ fn debian(dist: &Path, extension: &str) -> Result<PathBuf> {
     let root = work.join("data");
     stage_files(dist, &root.join("usr"))?;
     move_conflicting_files(&root.join("usr"))?;
-    let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
+    let unit = fs::read_to_string(paths::root().join("deploy/coracle.service"))?;
     write(&root.join("usr/lib/systemd/system/coracle.service"), packaged_unit(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
     copy("compaction.env", &root.join("usr/share/coracle"))?;
@@ -131,9 +131,9 @@ fn stage_files(dist: &Path, top: &Path) -> Result<()> {
     package_docs::copy_manual(&top.join("share/doc").join(NAME))
 }
 
-/// Copies a file from `xtask/packaging/` into `directory`.
+/// Copies a file from `deploy/` into `directory`.
 fn copy(file: &str, directory: &Path) -> Result<()> {
-    let from = paths::root().join("xtask/packaging").join(file);
+    let from = paths::root().join("deploy").join(file);
     write(&directory.join(file.rsplit('/').next().unwrap_or(file)), fs::read_to_string(from)?)
 }
 

@@ -1,4 +1,4 @@
-//! Builds the Python wheel `pytest-coracle`: the binary and the plugin in `xtask/packaging/python`.
+//! Builds the Python wheel `pytest-coracle`: the binary and the plugin in `clients/python`.
 //!
 //! The files are laid out here, and PyPA's `wheel pack` adds their checksums and archives them.
 
@@ -44,7 +44,7 @@ pub(crate) fn pack(
     expressions: &[String],
     directory: &Path,
 ) -> Result<PathBuf> {
-    let sources = paths::root().join("xtask/packaging/python");
+    let sources = paths::root().join("clients/python");
     let work = directory.join("unpacked-wheel");
     remove_dir(&work)?;
     for entry in fs::read_dir(sources.join(PACKAGE))? {

@@ -11,6 +11,6 @@ fn the_package_migrates_etcds_data_directory_or_changes_nothing() -> Result<()> 
     let dir = tempfile::tempdir()?;
     let mut cases = Command::new("unshare");
     cases.args(["-rm", "bash", "tests/processes/from_etcd.sh"]);
-    cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(dir.path());
+    cases.arg("../deploy/debian/coracle-from-etcd").arg(dir.path());
     commands::run(&mut cases).map(drop)
 }

@@ -52,7 +52,7 @@ fn the_package_restarts_a_member_only_if_it_would_start() -> Result<()> {
     fs::set_permissions(systemctl, fs::Permissions::from_mode(0o755))?;
     fs::write(dir.path().join("password"), "made-up")?;
     // Without the argument `configure`, the script only defines its functions.
-    let script = fs::read_to_string("../xtask/packaging/debian/postinst")?
+    let script = fs::read_to_string("../deploy/debian/postinst")?
         .replace("/usr/bin/coracle check-settings", "\"$CORACLE\" check-settings");
     let sockets = "ETCD_LISTEN_CLIENT_URLS=unix://a\nETCD_LISTEN_PEER_URLS=unix://b\n\
                    ETCD_ADVERTISE_CLIENT_URLS=http://localhost:7";

@@ -119,7 +119,7 @@ fn the_flags_page_is_up_to_date() {
 
 #[test]
 fn the_charts_list_of_flags_is_up_to_date() {
-    assert_up_to_date("xtask/packaging/chart/flags.yaml", &chart_yaml());
+    assert_up_to_date("deploy/chart/flags.yaml", &chart_yaml());
 }
 
 /// Finds flag names in the configuration code that do not exist, and would read as empty values.

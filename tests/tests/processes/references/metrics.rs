@@ -87,12 +87,12 @@ fn section(title: &str, mut metrics: Vec<Metric>) -> String {
 /// Checks the packaged Prometheus rules. A rule with a misspelt metric would never fire, although
 /// its own unit test passes.
 fn check_rules(page: &str) -> Result<()> {
-    let rules = fs::read_to_string("../xtask/packaging/prometheus/rules.yaml")?;
+    let rules = fs::read_to_string("../deploy/prometheus/rules.yaml")?;
     for name in Regex::new(r"(coracle|process)_\w+")?.find_iter(&rules).map(|it| it.as_str()) {
         let is_sample = |line: &str| line.split([' ', '{']).next() == Some(name);
         ensure!(page.lines().any(is_sample), "a rule needs {name}, which is not served");
     }
-    let tests = fs::read_to_string("../xtask/packaging/prometheus/rules.test.yaml")?;
+    let tests = fs::read_to_string("../deploy/prometheus/rules.test.yaml")?;
     for alert in Regex::new(r"alert: (\w+)")?.captures_iter(&rules) {
         ensure!(tests.contains(&format!("\"{}\"", &alert[1])), "{} has no test", &alert[1]);
     }
