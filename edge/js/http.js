@@ -1,5 +1,5 @@
 // Converts between HTTP and the calls of a member.
-import { readerOf } from "./client/body.js";
+import { readerOf } from "../../clients/js/body.js";
 import { parsePath } from "./settings.js";
 
 /** The headers for pages of other sites, as in the native server. */

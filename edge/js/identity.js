@@ -3,7 +3,7 @@
 // The platform passes the name only to an instance that was woken by name. One that was woken by
 // an ID or an old alarm stays nameless, also for later requests by name. So callers send the name,
 // and an object that has data stores it. An object that only forwards requests stores nothing.
-import { DEFAULT_STORE, NAME_HEADER } from "./client/name.js";
+import { DEFAULT_STORE, NAME_HEADER } from "../../clients/js/name.js";
 import { namespaceOf } from "./routing.js";
 import { objectName } from "./settings.js";
 

@@ -1,5 +1,5 @@
 // Finds the objects of a store, and passes requests on to them.
-import { NAME_HEADER } from "./client/name.js";
+import { NAME_HEADER } from "../../clients/js/name.js";
 import { isDeletion } from "./deletion.js";
 import { BY_ID, CORS, errorResponse } from "./http.js";
 import { SettingsError, objectName, parsePath, settingsOf } from "./settings.js";

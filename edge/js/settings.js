@@ -1,5 +1,5 @@
 // The settings of a deployment, and the names and addresses of its stores and members.
-import { DEFAULT_STORE } from "./client/name.js";
+import { DEFAULT_STORE } from "../../clients/js/name.js";
 import { intendedName } from "./spelling.js";
 
 /**

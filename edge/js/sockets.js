@@ -2,7 +2,7 @@
 //
 // The platform keeps them open while it ends an idle object. Before the member sleeps, each socket
 // therefore gets the state of its stream as an attachment, from which the next object continues.
-import { CONFIRMED, PING, PROGRESS_REQUEST } from "./client/ping.js";
+import { CONFIRMED, PING, PROGRESS_REQUEST } from "../../clients/js/ping.js";
 import { Confirmations } from "./confirmations.js";
 import { UNAVAILABLE, headOf, serve } from "./http.js";
 import { socketBytes } from "./isolate.js";

@@ -1,7 +1,7 @@
 // A store inside a Node process, for the tests of applications. Its time passes only when a test
 // advances it. A fault is named after a verb of `coracle fault` only if it has the same meaning.
-import { connect } from "./client/index.js";
-import { checked, withCountedArguments } from "./client/options.js";
+import { connect } from "../../clients/js/index.js";
+import { checked, withCountedArguments } from "../../clients/js/options.js";
 import { TestClock } from "./testing/clock.js";
 import { Link } from "./testing/link.js";
 import { TestMember } from "./testing/member.js";

@@ -1,6 +1,6 @@
 // The Worker that receives the requests, and the Durable Object that runs a member.
 import { DurableObject } from "cloudflare:workers";
-import { DEFAULT_STORE } from "./client/name.js";
+import { DEFAULT_STORE } from "../../clients/js/name.js";
 import module from "./coracle.wasm";
 import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";

@@ -10,7 +10,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../edge/js/client/index.js";
+import { connect } from "../../clients/js/index.js";
 import { eventually, kill } from "../npm/faults/processes.js";
 import { execute, variable } from "../npm/install.mjs";
 import { build, LANGUAGES } from "./recipes/build.mjs";

@@ -22,7 +22,7 @@ import { createInterface } from "node:readline";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { connect } from "../../edge/js/client/index.js";
+import { connect } from "../../clients/js/index.js";
 import { eventually, folder, HANG_MS, freePort, kill, startMember, startSingle } from "../npm/faults/processes.js";
 import { build, LANGUAGES, source } from "./recipes/build.mjs";
 

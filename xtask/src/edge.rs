@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::builder::{NonEmptyStringValueParser, RangedU64ValueParser};
 
 use crate::build::bindgen;
-use crate::files::{copy_all, files_below, remove_dir};
+use crate::files::{copy_all, files_below, remove_dir, write};
 use crate::run::{capture, run};
 use crate::wasm::Build;
 use crate::{health, paths, setup, wasm};
@@ -110,7 +110,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     fs::create_dir_all(&app)?;
     run(bindgen()?.arg(&compiled).arg(&work).args(["glue", "--instances"]))?;
     let sources = paths::root().join("edge/js");
-    copy_all(&files_below(&sources)?, &work)?;
+    stage_scripts(&paths::root(), &work)?;
     fs::rename(work.join("glue_bg.wasm"), work.join(MODULE))?;
     let mut bundle = Command::new(setup::esbuild()?);
     bundle.current_dir(&work).args([SCRIPT, "--bundle", "--format=esm", "--log-level=error"]);
@@ -125,16 +125,33 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     Ok(app)
 }
 
+/// Copies `edge/js` and `clients/js` from below `root` into the npm package, whose root is the
+/// former and whose `client` is the latter.
+fn stage_scripts(root: &Path, package: &Path) -> Result<()> {
+    for (from, relative) in files_below(&root.join("edge/js"))? {
+        let text = fs::read_to_string(from)?
+            .replace("../../../clients/js/", "../client/")
+            .replace("../../clients/js/", "./client/");
+        write(&package.join(relative), text)?;
+    }
+    let mut client = files_below(&root.join("clients/js"))?;
+    client.retain(|(from, _)| from.extension().is_some_and(|it| it != "json"));
+    copy_all(&client, &package.join("client"))
+}
+
 /// Builds the npm package from the result of [`build`], and returns the path of its archive.
 pub(crate) fn package(app: &Path) -> Result<PathBuf> {
     let work = app.with_file_name("work");
+    let declarations = app.with_file_name("declarations");
+    remove_dir(&declarations)?;
     let tsc = setup::script_checkers()?.tsc;
     for project in ["edge/js", "edge/js/testing.tsconfig.json"] {
         let mut types = Command::new(&tsc);
         types.current_dir(paths::root()).args(["--project", project, "--noEmit", "false"]);
-        types.args(["--declaration", "--emitDeclarationOnly", "--rootDir", "edge/js", "--outDir"]);
-        run(types.arg(&work))?;
+        types.args(["--declaration", "--emitDeclarationOnly", "--rootDir", ".", "--outDir"]);
+        run(types.arg(&declarations))?;
     }
+    stage_scripts(&declarations, &work)?;
     fs::copy(paths::root().join("LICENSE"), work.join("LICENSE"))?;
     fs::copy(paths::root().join("docs/javascript.md"), work.join("README.md"))?;
     crate::package_docs::remove_dead_links(&work.join("README.md"))?;

@@ -23,7 +23,7 @@ const SOURCES: [&str; 6] = [
     "lab/exercises/src",
     "core/gateway/src",
     "lab/lessons/src",
-    "edge/js/client",
+    "clients/js",
     "web",
     "www/exercises",
 ];

@@ -9,7 +9,7 @@ use crate::{paths, setup, vendor};
 /// Each check's name and its `tsc` project (a file or directory) of scripts with JSDoc types.
 const TSC_PROJECTS: [(&str, &str); 4] = [
     ("tsc-edge", "edge/js"),
-    ("tsc-client", "edge/js/client"),
+    ("tsc-client", "clients/js"),
     ("tsc-testing", "edge/js/testing.tsconfig.json"),
     ("tsc-page", "xtask/types"),
 ];

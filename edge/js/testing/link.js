@@ -1,7 +1,7 @@
 // The network between one client and a store for tests.
 import { text } from "node:stream/consumers";
-import { SEND } from "../client/endpoint.js";
-import { Scope, systemClock } from "../client/scope.js";
+import { SEND } from "../../../clients/js/endpoint.js";
+import { Scope, systemClock } from "../../../clients/js/scope.js";
 import { streamOf } from "./member.js";
 
 const OFFLINE = "the test has taken this client offline";
@@ -46,7 +46,7 @@ export class Link {
 
   /**
    * @param {import("./member.js").TestMember} member @param {string} url
-   * @param {import("../client/endpoint.js").Init} init
+   * @param {import("../../../clients/js/endpoint.js").Init} init
    */
   async #send(member, url, init) {
     const connection = this.#connection;

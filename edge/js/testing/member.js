@@ -120,7 +120,7 @@ export class TestMember {
   }
 
   /** @param {import("../http.js").Asked} request
-   * @param {import("../client/scope.js").Scope} [connection] its end breaks off the body */
+   * @param {import("../../../clients/js/scope.js").Scope} [connection] its end breaks off the body */
   async answer(request, connection) {
     const network = this.#network;
     if (network.isSilent) return never();

@@ -12,7 +12,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import promises from "node:timers/promises";
-import { systemClock } from "../client/scope.js";
+import { systemClock } from "../../../clients/js/scope.js";
 
 /** Node fires a timer with a longer or an invalid delay after 1 ms. */
 const LONGEST_MILLIS = 2 ** 31 - 1;

@@ -54,7 +54,7 @@ export function build(name) {
   writeFileSync(`${folder}/recipes.mjs`, js);
   // The package's client needs no build.
   mkdirSync(`${folder}/node_modules`);
-  symlinkSync(path("../../../edge/js"), `${folder}/node_modules/coracle`);
+  symlinkSync(path("../../../clients/js"), `${folder}/node_modules/coracle`);
 
   const env = { ...process.env, GOPATH, GO111MODULE: "off" };
   const options = { cwd: folder, env, stdio: "inherit" };

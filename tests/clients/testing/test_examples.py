@@ -19,7 +19,7 @@ def test_node(with_binary):
     with_binary.write("lock.test.mjs", block("Node", "js"))
     # The package's client needs no build.
     (with_binary.directory / "node_modules").mkdir()
-    (with_binary.directory / "node_modules/coracle").symlink_to(ROOT / "edge/js")
+    (with_binary.directory / "node_modules/coracle").symlink_to(ROOT / "clients/js")
     assert re.search(r"\bpass 1\n", with_binary.run(block("Node", "sh")))
 
 

@@ -2,10 +2,10 @@
 //
 // The client awaits before it sends, so the stack no longer has that line by then. This module
 // notes the line earlier, by wrapping methods of the client.
-import { encodeKeys } from "../../../edge/js/client/encoding.js";
-import { Endpoint } from "../../../edge/js/client/endpoint.js";
-import { Client } from "../../../edge/js/client/index.js";
-import { Transport } from "../../../edge/js/client/transport.js";
+import { encodeKeys } from "../../../clients/js/encoding.js";
+import { Endpoint } from "../../../clients/js/endpoint.js";
+import { Client } from "../../../clients/js/index.js";
+import { Transport } from "../../../clients/js/transport.js";
 import { emit, lineOf, shown, traced } from "./host.js";
 
 /** @type {WeakMap<object, number>} */

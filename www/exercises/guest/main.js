@@ -5,8 +5,8 @@
 import { seedRandom } from "./platform.js";
 import { fireEarliest, untilEarliest } from "./timers.js";
 
-import * as library from "../../../edge/js/client/index.js";
-import { Session } from "../../../edge/js/client/lease.js";
+import * as library from "../../../clients/js/index.js";
+import { Session } from "../../../clients/js/lease.js";
 import { emit, fail } from "./host.js";
 import { endpointOf, receive } from "./network.js";
 import { argumentOf, finishTool } from "./tools.js";
@@ -80,4 +80,4 @@ export function load(exports) {
 export const reportTimer = () => emit({ waits: { millis: untilEarliest() } });
 
 // The student's code imports this module as "coracle".
-export { Code, CompactedError, EtcdError, LostError } from "../../../edge/js/client/index.js";
+export { Code, CompactedError, EtcdError, LostError } from "../../../clients/js/index.js";

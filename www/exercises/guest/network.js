@@ -1,5 +1,5 @@
 // The endpoints of the etcd client. Their requests go to lab/exercises/src/run/requests.rs.
-import { SEND } from "../../../edge/js/client/endpoint.js";
+import { SEND } from "../../../clients/js/endpoint.js";
 import { emit } from "./host.js";
 import { lockLines, sendingLine } from "./lines.js";
 
@@ -23,7 +23,7 @@ export function receive(part) {
 /**
  * Returns those parts of a `Response` that the client reads.
  * @param {number} node @param {string} path
- * @param {import("../../../edge/js/client/endpoint.js").Init} init
+ * @param {import("../../../clients/js/endpoint.js").Init} init
  */
 async function send(node, path, { body, signal }) {
   const id = ++lastId;
@@ -56,6 +56,6 @@ function fetch() {
   throw new Error("an exercise has no fetch");
 }
 
-/** @type {(node: number) => import("../../../edge/js/client/endpoint.js").Fetcher} */
+/** @type {(node: number) => import("../../../clients/js/endpoint.js").Fetcher} */
 export const endpointOf = (node) =>
   Object.assign({ fetch }, { [SEND]: send.bind(undefined, node) });

@@ -1,4 +1,4 @@
-// The parts of Node and browsers that edge/js/client needs and QuickJS lacks. Each has only what
+// The parts of Node and browsers that clients/js needs and QuickJS lacks. Each has only what
 // the client or a short solution uses, because every start of a client parses this code.
 import { emit, fail, lineOf, shown } from "./host.js";
 

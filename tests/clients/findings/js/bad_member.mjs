@@ -1,5 +1,5 @@
 // Mirrors feature flags, but knows the URL of only one member.
-import { connect } from "../../../../edge/js/client/index.js";
+import { connect } from "../../../../clients/js/index.js";
 import { isWrong, urls } from "./arguments.mjs";
 
 const store = connect(isWrong ? urls[0] : urls);

@@ -1,7 +1,7 @@
 // A leader election with the npm package etcd3, and with Coracle's client as the corrected version.
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../../edge/js/client/index.js";
+import { connect } from "../../../../clients/js/index.js";
 import { isWrong, urls } from "./arguments.mjs";
 
 const TTL = 5;

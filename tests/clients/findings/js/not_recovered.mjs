@@ -1,6 +1,6 @@
 // Keeps feature flags in memory, and only logs the error that ends its watch.
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../../edge/js/client/index.js";
+import { connect } from "../../../../clients/js/index.js";
 import { isWrong, urls } from "./arguments.mjs";
 
 const store = connect(urls);

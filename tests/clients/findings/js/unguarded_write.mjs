@@ -1,6 +1,6 @@
 // Adds to a balance under the Lock RPC. The corrected version guards the data, not the lock.
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../../edge/js/client/index.js";
+import { connect } from "../../../../clients/js/index.js";
 import { isWrong, urls } from "./arguments.mjs";
 
 const KEY = "accounts/ada";
