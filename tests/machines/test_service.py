@@ -12,11 +12,14 @@ class ServiceTest(MachinesTest):
 
     def restart_with(self, settings: str, expected: str):
         """Waits until the log of this start has the `expected` text."""
+        self.machine.run("systemctl stop coracle && journalctl --sync")
         self.machine.write("/etc/coracle/coracle.env", settings)
+        # Select by position: journald cannot add the invocation's ID to the output of a process
+        # that has exited before it is read.
+        cursor = self.machine.run("journalctl -q -n1 --show-cursor").split()[-1]
         # systemd refuses a sixth start within ten seconds, unless its count is reset.
-        self.machine.run("systemctl reset-failed && { systemctl restart coracle || true; }")
-        start = self.machine.property("coracle", "InvocationID")
-        read = f"journalctl -o cat _SYSTEMD_INVOCATION_ID={start}"
+        self.machine.run("systemctl reset-failed && { systemctl start coracle || true; }")
+        read = f"journalctl -o cat --after-cursor='{cursor}'"
         eventually(expected, lambda: expected in self.machine.run(read))
 
     def test_one_member_from_installation_to_removal(self):
