@@ -4,27 +4,27 @@
 //! Each component is a struct with one job. It holds only the handles that it uses, and never the
 //! node.
 //!
-//! The modules form layers, listed from the bottom. Each uses only the rows above it in this table,
+//! The modules form layers, listed from the top. Each uses only the rows below its own,
 //! and imports from the module that defines an item, not from the re-exports of this file.
 //! `xtask/tests/source/layers.rs` checks both.
 //!
 //! | layer | content |
 //! |---|---|
-//! | `config`, `version` | the member's configuration; the etcd versions of this release |
-//! | `failure` | the stop signal, the policy for storage failures, errors for peers |
-//! | `leader`, `response` | leader tracking and transfer; long responses and their memory budget |
-//! | `divergence`, `space` | divergence detection; defragmentation and history retention |
-//! | `repair`, `overwritten` | repair of corrupt files from peers; entries that leaders dropped |
-//! | `gate` | whether the member serves keys |
-//! | `handles` | the host, Raft, the log, the replicated state and the parts listed so far |
-//! | `peers`, `bootstrap` | calls to peers, probes, the cluster clock; the identity of a member |
-//! | `request_path` | proposals, forwarding, linearizable reads, authentication, member changes |
-//! | `replication` | the receivers of entries, snapshots and forwarded writes; commit stalls |
-//! | `task` | one struct for each background task |
-//! | `host` | reports, inspection, backup, hibernation and the peer key, for the host |
-//! | `service` | one struct for each of etcd's services, and one for requests from peers |
-//! | [`Node`] | owns the parts |
 //! | `start`, `api` | opens the files and spawns the tasks; etcd's API as methods of [`Node`] |
+//! | [`Node`] | owns the parts |
+//! | `service` | one struct for each of etcd's services, and one for requests from peers |
+//! | `host` | reports, inspection, backup, hibernation and the peer key, for the host |
+//! | `task` | one struct for each background task |
+//! | `replication` | the receivers of entries, snapshots and forwarded writes; commit stalls |
+//! | `request_path` | proposals, forwarding, linearizable reads, authentication, member changes |
+//! | `peers`, `bootstrap` | calls to peers, probes, the cluster clock; the identity of a member |
+//! | `handles` | the host, Raft, the log, the replicated state and the parts listed so far |
+//! | `gate` | whether the member serves keys |
+//! | `repair`, `overwritten` | repair of corrupt files from peers; entries that leaders dropped |
+//! | `divergence`, `space` | divergence detection; defragmentation and history retention |
+//! | `leader`, `response` | leader tracking and transfer; long responses and their memory budget |
+//! | `failure` | the stop signal, the policy for storage failures, errors for peers |
+//! | `config`, `version` | the member's configuration; the etcd versions of this release |
 //!
 //! The tasks run on the runtime on which [`Node::start`] was called. Requests may come from any
 //! thread, and run on that thread.

@@ -1,63 +1,23 @@
-//! Checks that the modules directly under `server/src`, `web/src` and `core/src/node` form layers,
-//! and therefore no import cycle, and that the types of `web` stay small and within their layer.
+//! Checks that the top-level modules of the larger crates form layers, and therefore no import
+//! cycle, and that their types stay small.
+//!
+//! The layers are read from the table in the comment of each crate's root, so the comment cannot
+//! become outdated. A row's first cell names its modules, which may import only from later rows.
 
 use std::collections::BTreeMap;
 
 use crate::text::{SOURCES, is_function};
 
-/// A crate's layers, highest first. A module may import only from later rows. The crate's `lib.rs`
-/// describes the layers.
-type Layers = [&'static [&'static str]];
+/// A crate's layers, highest first.
+type Layers<'a> = [Vec<&'a str>];
 
-const SERVER_LAYERS: &Layers = &[
-    &["commands"],
-    &["demo", "testing"],
-    &["embed", "local_cluster", "proxy"],
-    &["server"],
-    &["http"],
-    &["rpc", "console"],
-    &["supervised"],
-    &["front"],
-    &["activity", "audit"],
-    &["callers", "platform", "backup"],
-    &["scheduling", "secrets", "security", "discovery"],
-    &["config", "system", "proto", "join_policy"],
-];
-const WEB_LAYERS: &Layers = &[
-    &["app", "class"],
-    &["api"],
-    &["classroom", "laboratory"],
-    &["pictures", "paint", "exercise"],
-    &["components"],
-    &["control"],
-    &["state"],
-    &["client", "library"],
-    &["cluster_view"],
-    &["widgets"],
-    &["dom"],
-    &["strings"],
-    &["model", "icon", "shapes"],
-];
-/// The node's layers, described in `core/src/node/mod.rs`, which defines `Node`.
-const NODE_LAYERS: &Layers = &[
-    &["start", "api"],
-    &["Node"],
-    &["service"],
-    &["host"],
-    &["task"],
-    &["replication"],
-    &["request_path"],
-    &["peers", "bootstrap"],
-    &["handles"],
-    &["gate"],
-    &["repair", "overwritten"],
-    &["divergence", "space"],
-    &["leader", "response"],
-    &["failure"],
-    &["config", "version"],
-];
-/// The modules that belong to no layer: the crate's root, and the files of the server's binary.
-const EXEMPT_MODULES: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
+/// The crates whose unit tests follow the layers too.
+const CRATES: [&str; 3] = ["server/src", "web/src", "faults/supervisor/src"];
+/// The crates whose files of unit tests drive one layer through the layers above it.
+const CRATES_WITH_DEEP_TESTS: [&str; 5] =
+    ["core/src", "edge/src", "api/ctl/src", "web/console/src", "lab/engine/src"];
+/// The names of a crate's root, which belongs to no layer.
+const ROOT_MODULES: [&str; 3] = ["lib", "main", "mod"];
 /// The maximum number of methods of one type, across all its `impl` blocks, including trait impls.
 const METHODS_MAX: usize = 40;
 
@@ -72,6 +32,14 @@ impl Source {
     fn module(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
     }
+
+    fn is_root(&self) -> bool {
+        ROOT_MODULES.contains(&self.path.as_str())
+    }
+
+    fn is_test(&self) -> bool {
+        self.path.split('/').any(|part| part == "tests" || part.ends_with("_tests"))
+    }
 }
 
 fn sources(directory: &str) -> Vec<Source> {
@@ -84,14 +52,27 @@ fn sources(directory: &str) -> Vec<Source> {
     sources
 }
 
-/// Rewrites the files of `core/src/node` as if it were a crate, without its root and its tests.
+fn without_tests(mut sources: Vec<Source>) -> Vec<Source> {
+    sources.retain(|source| !source.is_test());
+    sources
+}
+
+/// Rewrites the files of `core/src/node` as if it were a crate, without its `tests` module.
 fn node_as_crate(sources: impl IntoIterator<Item = Source>) -> Vec<Source> {
-    let parts = sources.into_iter().filter(|it| !matches!(it.module(), "mod" | "tests"));
+    let parts = sources.into_iter().filter(|it| it.module() != "tests");
     let rewrite = |text: &str| text.replace("crate::", "core::").replace("core::node::", "crate::");
     parts.map(|Source { path, text }| Source { path, text: rewrite(&text) }).collect()
 }
 
-fn layer_of(layers: &Layers, module: &str) -> Option<usize> {
+/// The layers that the table in the root's comment lists.
+fn layers(sources: &[Source]) -> Vec<Vec<&str>> {
+    let lines = sources.iter().filter(|it| it.is_root()).flat_map(|root| root.text.lines());
+    let first_cells = lines.filter_map(|line| line.strip_prefix("//! |")?.split('|').next());
+    let rows = first_cells.map(|cell| cell.split('`').skip(1).step_by(2).collect::<Vec<_>>());
+    rows.filter(|row| !row.is_empty()).collect()
+}
+
+fn layer_of(layers: &Layers<'_>, module: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&module))
 }
 
@@ -121,14 +102,13 @@ fn is_identifier_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-fn import_violations(layers: &Layers, sources: &[Source]) -> Vec<String> {
+fn import_violations(sources: &[Source]) -> Vec<String> {
+    let layers = &layers(sources);
     let mut violations = Vec::new();
-    for source @ Source { path, text } in sources {
+    for source @ Source { path, text } in sources.iter().filter(|it| !it.is_root()) {
         let module = source.module();
         let Some(layer) = layer_of(layers, module) else {
-            if !EXEMPT_MODULES.contains(&module) {
-                violations.push(format!("{path}: `{module}` is in no layer"));
-            }
+            violations.push(format!("{path}: `{module}` is in no layer"));
             continue;
         };
         for name in imports(text, path.split('/').filter(|it| *it != "mod").count()) {
@@ -186,12 +166,14 @@ fn method_violations(sources: &[Source]) -> Vec<String> {
     violations
 }
 
-fn console_import_violations(sources: &[Source]) -> Vec<String> {
+fn console_import_violations(console: &[Source]) -> Vec<String> {
+    let web = sources("web/src");
+    let web = &layers(&web);
     let mut violations = Vec::new();
-    for Source { path, text } in sources {
+    for Source { path, text } in console {
         for rest in text.split("coracle_web::").skip(1) {
             let name = rest.split(|it| !is_identifier_char(it)).next().unwrap_or_default();
-            if layer_of(WEB_LAYERS, name) < layer_of(WEB_LAYERS, "cluster_view") {
+            if layer_of(web, name) < layer_of(web, "cluster_view") {
                 violations.push(format!("{path}: `coracle_web::{name}` is above the cluster view"));
             }
         }
@@ -199,42 +181,59 @@ fn console_import_violations(sources: &[Source]) -> Vec<String> {
     violations
 }
 
+fn in_directory(directory: &str, violations: Vec<String>) -> Vec<String> {
+    violations.into_iter().map(|violation| format!("{directory}/{violation}")).collect()
+}
+
 #[test]
 fn modules_import_only_from_lower_layers() {
+    let check = |directory, files: Vec<Source>| in_directory(directory, import_violations(&files));
     let violations = [
-        import_violations(SERVER_LAYERS, &sources("server/src")),
-        import_violations(WEB_LAYERS, &sources("web/src")),
-        import_violations(NODE_LAYERS, &node_as_crate(sources("core/src/node"))),
+        CRATES.map(|it| check(it, sources(it))).concat(),
+        CRATES_WITH_DEEP_TESTS.map(|it| check(it, without_tests(sources(it)))).concat(),
+        check("core/src/node", node_as_crate(sources("core/src/node"))),
         console_import_violations(&sources("web/console/src")),
     ];
     assert!(violations.concat().is_empty(), "\n{}", violations.concat().join("\n"));
 }
 
 #[test]
-fn web_types_respect_the_method_limit_and_define_methods_in_their_layer() {
-    let crates = ["web/src", "web/console/src", "web/class/src"];
-    let violations = crates.map(|it| method_violations(&sources(it))).concat();
+fn types_respect_the_method_limit_and_define_methods_in_their_layer() {
+    let crates = [
+        "web/src",
+        "web/console/src",
+        "web/class/src",
+        "lab/engine/src",
+        "faults/supervisor/src",
+        "core/src/raft",
+    ];
+    let check = |it| in_directory(it, method_violations(&sources(it)));
+    let violations = crates.map(check).concat();
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
 #[test]
 fn each_rule_fails_on_a_bad_example() {
     let file = |path: &str, text: &str| Source { path: path.into(), text: text.into() };
+    let table = "//! | modules | job |\n//! |---|---|\n//! | `task`, [`rpc`] | `a` |\n\
+                 //! | `leader`, `space` | |\n//! | `dom` | |";
     let upward = [
-        file("state/mod", "use crate::components::Ring;\nuse crate::dom;"),
-        file("laboratory/menus", "use super::super::classroom;"),
+        file("lib", table),
+        file("leader/mod", "use crate::task::Ring;\nuse crate::dom;"),
+        file("space/menus", "use super::super::rpc;"),
         file("new", ""),
     ];
-    assert_eq!(import_violations(WEB_LAYERS, &upward).len(), 3);
-    let sideways = import_violations(SERVER_LAYERS, &[file("rpc/kv", "use crate::console::Page;")]);
-    assert_eq!(sideways, ["rpc/kv: `crate::console` is no module of a lower layer"]);
+    assert_eq!(import_violations(&upward).len(), 3);
+    let sideways = import_violations(&[file("lib", table), file("rpc/kv", "use crate::task::A;")]);
+    assert_eq!(sideways, ["rpc/kv: `crate::task` is no module of a lower layer"]);
     let node = node_as_crate([
+        file("mod", table),
         file("task/role", "use crate::node::leader::state::Leadership;\nuse crate::raft::Role;"),
         file("leader/state", "use crate::node::task::role::RoleMonitor;"),
-        file("space/mod", "use super::repair::Source;"),
-        file("host/report", "use crate::node::NodeConfig;"),
+        file("space/mod", "use super::leader::Source;"),
+        file("rpc/report", "use crate::node::NodeConfig;"),
     ]);
-    assert_eq!(import_violations(NODE_LAYERS, &node).len(), 3);
+    assert_eq!(import_violations(&node).len(), 3);
     let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
     assert_eq!(console_import_violations(&[console]).len(), 1);
 
