@@ -104,8 +104,3 @@ impl Fatal {
 /// A nested result: the outer error stops the member, and the inner error is returned to the
 /// client.
 pub type ApplyResult<T> = Result<Result<T, Error>, Fatal>;
-
-/// Formats invalid bytes as hexadecimal, for an error message.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

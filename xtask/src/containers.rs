@@ -169,7 +169,7 @@ fn tar(archive: &Path, directory: &Path) -> Command {
 }
 
 fn sha256(content: &[u8]) -> String {
-    Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&Sha256::digest(content))
 }
 
 #[cfg(test)]

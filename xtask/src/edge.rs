@@ -201,7 +201,7 @@ fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Resu
 fn new_secret() -> Result<String> {
     let mut bytes = [0; 16];
     fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(base16ct::lower::encode_string(&bytes))
 }
 
 /// A `workerd` process. Dropping it kills the process, because a graceful shutdown would wait for

@@ -81,5 +81,5 @@ fn preview_url(site: Option<&str>, page: &Path) -> String {
 
 /// The truncated SHA-256 of `bytes`, in hex.
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)[..HASH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&Sha256::digest(bytes)[..HASH_BYTES])
 }

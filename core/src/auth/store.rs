@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
@@ -11,7 +12,7 @@ use super::{Identity, Permissions, SimpleTokens};
 use crate::api::authpb::{Role, User};
 use crate::api::coraclepb::{PeerKey, RevokedTokens};
 use crate::backend::{Backend, Bucket, Contents};
-use crate::error::{Error, Fatal, hex};
+use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::notify::Notify;
 use crate::sync::Mutex;

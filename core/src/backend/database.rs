@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
@@ -17,7 +18,7 @@ use super::removal::remove_all;
 use super::size::SimulatedSize;
 use super::values::{self, Epoch, Locator, StoredValue, ValueFile};
 use super::{BackendOptions, Bucket, Entries, VisitFn, clean_shutdown, files};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::platform::{Disk, File};
 use crate::protocol;
 

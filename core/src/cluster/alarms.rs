@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::backend::{Backend, Bucket, Contents};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::sync::Mutex;
 
 /// The raised alarms. Only `apply` changes them; the checks before a proposal read them.

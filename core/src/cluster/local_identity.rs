@@ -1,11 +1,12 @@
 //! This member's identity, as recorded in its backend.
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 
 use super::Members;
 use crate::api::etcdserverpb::Member;
 use crate::backend::{Backend, Bucket, Contents, local_records};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 
 /// The IDs of this member and its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ mod version;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
@@ -32,7 +33,7 @@ use crate::api::etcdserverpb::{
     Member, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
 };
 use crate::backend::{Backend, Bucket, Contents};
-use crate::error::{Error, Fatal, hex};
+use crate::error::{Error, Fatal};
 use crate::notify::Notify;
 use crate::platform::PeerTarget;
 use crate::protocol::{self, Protocol};

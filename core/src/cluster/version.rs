@@ -5,12 +5,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
 use crate::api::etcdserverpb::DowngradeInfo;
 use crate::backend::{Backend, Bucket};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::sync::RwLock;
 
 /// Keys in [`Bucket::Cluster`], with etcd's names.

@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard, Weak};
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
@@ -18,7 +19,7 @@ use super::txn::WriteTxn;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::KeyValue;
 use crate::backend::{Backend, BackendView, Bucket, Contents, StoredValue};
-use crate::error::{ApplyResult, Error, Fatal, hex};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{MAX_READ_ATTEMPTS, RANGE_STEP_BYTES, STEP_KEYS};
 use crate::notify::Notify;

@@ -5,6 +5,7 @@
 //! whatever the size of the state. Writes continue meanwhile, because the view is pinned to one
 //! commit.
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
@@ -17,7 +18,7 @@ use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
 use crate::checksum::Sha256;
 use crate::cluster::{MemberIdentity, decode_alarm_key};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::mvcc::{FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY};
 use crate::raft::storage::snapshot::load_applied_from_view;
 use crate::raft::storage::snapshot::read_first_term;

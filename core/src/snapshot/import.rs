@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
@@ -25,7 +26,7 @@ use crate::cluster::{
     MemberIdentity, alarm_key, bootstrap_members, cluster_id, local_member, member_record,
     restored_cluster_id,
 };
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY};
 use crate::platform::Disk;
 use crate::raft::storage::snapshot::first_term_record;

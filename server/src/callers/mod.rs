@@ -136,6 +136,6 @@ pub(crate) fn short_name(name: &str) -> String {
         return name.to_owned();
     }
     let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
-    let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = base16ct::lower::encode_string(&hash.as_ref()[..8]);
     format!("{}…{hash}", &name[..name.floor_char_boundary(MAX_NAME_BYTES)])
 }

@@ -3,6 +3,7 @@
 //! The backend is durable, so "building" a snapshot only flushes what is applied, after which the
 //! log may be purged up to there. The data is read when a follower needs it.
 
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 
 use super::log::DurableEnd;
@@ -10,7 +11,7 @@ use crate::api::coraclepb::{AppliedState, LineageEnd, Position};
 use crate::backend::Contents;
 use crate::backend::applied::{applied_record, load_state, load_state_from};
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
-use crate::error::{Fatal, hex};
+use crate::error::Fatal;
 use crate::raft::types::{LogId, StoredMembership};
 
 /// The key in the Meta bucket for the term in which a restored member begins.

@@ -123,6 +123,6 @@ impl Conductor {
         for cut in cuts {
             hash.update([cut.from, cut.to]);
         }
-        hash.finalize()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+        base16ct::lower::encode_string(&hash.finalize()[..DIGEST_BYTES])
     }
 }

@@ -72,7 +72,7 @@ impl Trace {
     /// The hash of all records so far, in hex.
     pub(super) fn hash(&self) -> String {
         let digest = self.hash.clone().finalize();
-        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+        base16ct::lower::encode_string(&digest)
     }
 
     /// Removes and returns the records since the last call, oldest first, and how many were

@@ -4,6 +4,7 @@ use std::io::{Read, Seek, Write};
 use std::iter::{from_fn, once};
 
 use anyhow::{Context, Result, ensure};
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use coracle_api::humanize::humanize_bytes;
 use coracle_core::apply::decode;
@@ -14,7 +15,7 @@ use coracle_core::timeline::is_backed_up;
 use super::{Export, Writer};
 use crate::destination::{Chunks, spare_bytes};
 use crate::encoding::Encoding;
-use crate::format::{Generation, Position, Snapshot, Span, hex};
+use crate::format::{Generation, Position, Snapshot, Span};
 use crate::log_file::Encoder;
 
 /// The size of each read from the spooled snapshot.

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use base16ct::lower::encode_string as hex;
 use coracle_api::moment::check_next_write;
 use coracle_backup::catalog::{Catalog, last_restore_point_advice};
 use coracle_backup::destination::{Destination, Reader};
 use coracle_backup::encoding::EncodingLayers;
-use coracle_backup::format::{Position, Span, hex};
+use coracle_backup::format::{Position, Span};
 use coracle_backup::log_file::Decoder;
 use coracle_backup::problem::Problem;
 use coracle_backup::time;

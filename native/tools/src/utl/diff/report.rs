@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
+use base16ct::lower::encode_string as hex;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use coracle_api::go::quote;
-use coracle_backup::format::hex;
 use serde_json::{Value, json};
 
 use super::items::{Field, FieldValue, Item, ItemKind};
