@@ -9,5 +9,5 @@ pub struct EndBackupRequest {}
 pub struct EndBackupResponse {
     /// The backup generation that was ended, if the cluster had one.
     #[prost(uint64, optional, tag = "1")]
-    pub history: Option<u64>,
+    pub generation: Option<u64>,
 }

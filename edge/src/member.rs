@@ -605,7 +605,7 @@ pub(crate) fn node_config(settings: &MemberSettings) -> NodeConfig {
         limits: Limits {
             large_value_bytes: LARGE_VALUE_BYTES,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            trusts_disk: true,
+            disk_detects_corruption: true,
             // No limit here: `memory.rs` accounts for the memory of requests.
             buffered_read_bytes: None,
             ..Limits::DEFAULT

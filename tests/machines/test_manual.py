@@ -29,13 +29,13 @@ class ManualTest(ClusterTest):
         # The one text that is replaced: no test waits for ten minutes.
         self.moment = "'10 minutes ago'"
 
-    def follow(self, page: str, before=None, after=None, left_out: str = "") -> str:
+    def follow(self, page: str, before=None, after=None, skipped: str = "") -> str:
         """Pastes a page. `before` and `after` have functions for some of its sections' titles."""
         before, after = dict(before or {}), dict(after or {})
         commands = [block for block in manual.blocks(page) if block.language in ("bash", "sh")]
         output = ""
         for title, blocks in itertools.groupby(commands, lambda block: block.section):
-            if title == left_out:
+            if title == skipped:
                 continue
             before.pop(title, lambda: None)()
             for block in blocks:
@@ -153,7 +153,7 @@ class ManualTest(ClusterTest):
             before={"Preview and apply": self.make_mistake, "Write skipped values": skip_values},
             after={"Preview and apply": self.assert_blue, "Write skipped values": assert_written},
             # `processes::backup::long::kubernetes` runs it with a real API server.
-            left_out="Restore a Kubernetes namespace",
+            skipped="Restore a Kubernetes namespace",
         )
 
     def test_recover(self):

@@ -47,9 +47,9 @@ pub(crate) fn main() {
             }
         }),
         Ok(ToNode::Step(input)) => step(input),
-        Ok(ToNode::Look(look)) => {
+        Ok(ToNode::Query(query)) => {
             let result =
-                PROCESS.with_borrow(|process| process.as_ref().map(|node| node.query(&look)));
+                PROCESS.with_borrow(|process| process.as_ref().map(|node| node.query(&query)));
             scope::post(&FromNode::Seen(result.unwrap_or_else(|| Err(NO_DISK.to_owned()))));
         }
         Ok(ToNode::Image) => scope::post(&match read_image() {

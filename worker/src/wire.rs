@@ -23,7 +23,8 @@ pub(crate) enum ToNode {
     Step(StepInput),
     /// Requests the full content of the disk.
     Image,
-    Look(Query),
+    #[serde(rename = "Look")]
+    Query(Query),
 }
 
 /// The first message to a node's worker. Sending it again replaces the worker's node and disk.

@@ -9,12 +9,6 @@ pub use coracle_api::{authpb, etcdserverpb, messages, mvccpb, v3electionpb, v3lo
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub mod coraclepb {
     include!("generated/coraclepb.rs");
-
-    // gRPC reflection publishes the protobuf names, so they cannot change.
-    pub use self::{
-        Asker as Requester, Finding as DivergenceEvidence, Newcomer as JoinerStatus,
-        Past as LineageSummary,
-    };
 }
 
 pub mod loggable;
@@ -23,12 +17,12 @@ pub mod validate;
 impl coraclepb::PeerRequest {
     /// Wraps an internal request, which has no client identity.
     pub fn new(request: coraclepb::peer_request::Request) -> coraclepb::PeerRequest {
-        coraclepb::PeerRequest { request: Some(request), asker: None, past: None }
+        coraclepb::PeerRequest { request: Some(request), requester: None, summary: None }
     }
 }
 
 impl coraclepb::PeerResponse {
     pub fn new(response: coraclepb::peer_response::Response) -> coraclepb::PeerResponse {
-        coraclepb::PeerResponse { response: Some(response), past: None }
+        coraclepb::PeerResponse { response: Some(response), summary: None }
     }
 }

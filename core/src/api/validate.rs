@@ -245,7 +245,7 @@ mod tests {
         let command = Command {
             id: 1,
             request: Some(command::Request::Txn(deepest)),
-            asker: Some(Requester::default()),
+            requester: Some(Requester::default()),
             ..Command::default()
         };
         assert_eq!(Command::decode(&command.encode_to_vec()[..]), Ok(command));

@@ -50,7 +50,7 @@ impl Member {
         let command = Command {
             id: self.index,
             request: Some(request),
-            asker: who.to_requester(),
+            requester: who.to_requester(),
             ..Command::default()
         };
         self.state.apply(self.index, Ok(command)).unwrap().2

@@ -228,8 +228,8 @@ impl ReplicatedState {
         is_awaited: bool,
     ) -> CheckedCommand {
         let mut rejection = None;
-        if let Ok(Command { request: Some(request), asker, .. }) = &mut command {
-            let who = Identity::from_requester(asker.take());
+        if let Ok(Command { request: Some(request), requester, .. }) = &mut command {
+            let who = Identity::from_requester(requester.take());
             let authorizer = Authorizer { auth: &self.auth, leases: &*self.lessor, who: &who };
             rejection = authorizer.check_command(request).err();
             if let (Request::Alarm(alarm), None) = (&*request, &rejection)

@@ -538,7 +538,7 @@ impl DatabaseFile {
         let page_bytes = usize::try_from(length / PAGE_CACHE_DIVISOR).unwrap_or(usize::MAX);
         let page_bytes = page_bytes.max(PAGE_CACHE_BYTES).min(options.cache_bytes);
         builder.set_cache_size(page_bytes);
-        builder.set_check_integrity_on_open(!is_unchanged && !options.trusts_disk);
+        builder.set_check_integrity_on_open(!is_unchanged && !options.disk_detects_corruption);
         let opened = builder.create_with_backend(storage);
         let redb = opened.map_err(|error| match redb_to_fatal(&name, error.into()) {
             Fatal::Backend(detail) => Fatal::Corrupt { file: name.clone(), offset: 0, detail },

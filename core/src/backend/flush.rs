@@ -53,7 +53,7 @@ impl Backend {
     }
 
     /// Flushes, and persists the free-page state. Until the next flush, a startup that [trusts the
-    /// disk](super::BackendOptions::trusts_disk) then reads only a few pages.
+    /// disk](super::BackendOptions::disk_detects_corruption) then reads only a few pages.
     pub fn record_free_pages(&self) -> Result<(), Fatal> {
         let mut writing = self.write_lock.lock();
         self.flush_locked(&mut writing)?;

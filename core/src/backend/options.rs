@@ -18,7 +18,7 @@ pub struct BackendOptions {
     /// Maximum bytes of writes that may be buffered in memory until a flush.
     pub pending_bytes: usize,
     /// Whether the disk itself detects corruption, so that startup need not verify every page.
-    pub trusts_disk: bool,
+    pub disk_detects_corruption: bool,
 }
 
 impl BackendOptions {
@@ -28,7 +28,7 @@ impl BackendOptions {
         large_value_bytes: LARGE_VALUE_BYTES,
         quota_bytes: None,
         pending_bytes: MAX_PENDING_BYTES,
-        trusts_disk: false,
+        disk_detects_corruption: false,
     };
 }
 

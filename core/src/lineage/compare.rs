@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 
 use super::LineageState;
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::coraclepb::{DivergenceEvidence, LineageSummary, TermStart};
 
 /// The extent to which two members' states are known to match.

@@ -3,7 +3,7 @@
 use super::compare::{Agreement, compare};
 use super::*;
 use crate::api::coraclepb::DivergenceEvidence;
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::platform::SplitMix64;
 
 /// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),

@@ -138,7 +138,7 @@ pub struct NodeConfig {
     /// Whether the member assumes, as Raft does, that disks never lose synced data. It then sends
     /// no lineage summary, and acknowledges entries right after startup. The laboratory uses this
     /// to show the consequences.
-    pub trusts_disks: bool,
+    pub assumes_durability: bool,
     /// Whether the leader timestamps each command with the cluster time.
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
@@ -213,7 +213,7 @@ pub struct Limits {
     pub replication_window_bytes: usize,
     /// See [`BackendOptions`].
     pub pending_bytes: usize,
-    pub trusts_disk: bool,
+    pub disk_detects_corruption: bool,
 }
 
 impl Limits {
@@ -240,7 +240,7 @@ impl Limits {
         replication_window_bytes: limits::REPLICATION_WINDOW_BYTES,
         log_cache_bytes: limits::LOG_CACHE_BYTES,
         pending_bytes: limits::MAX_PENDING_BYTES,
-        trusts_disk: false,
+        disk_detects_corruption: false,
     };
 }
 
@@ -267,7 +267,7 @@ impl NodeConfig {
             large_value_bytes: self.limits.large_value_bytes,
             quota_bytes: Quota::new(self.quota_backend_bytes).bytes().try_into().ok(),
             pending_bytes: self.limits.pending_bytes,
-            trusts_disk: self.limits.trusts_disk,
+            disk_detects_corruption: self.limits.disk_detects_corruption,
         }
     }
 
@@ -318,7 +318,7 @@ impl NodeConfig {
             self_healing: false,
             scrub_interval: Duration::ZERO,
             compare_interval: Duration::from_hours(24),
-            trusts_disks: false,
+            assumes_durability: false,
             revision_times: false,
             backup_log_bytes: 0,
             newest_protocol: protocol::NEWEST,

@@ -169,7 +169,7 @@ impl OverwrittenEntries {
 
 /// The request of `command`, if it changes data on behalf of a client.
 fn client_write(command: Command) -> Option<Request> {
-    let is_internal = command.asker.as_ref().is_some_and(|asker| asker.internal);
+    let is_internal = command.requester.as_ref().is_some_and(|requester| requester.internal);
     let is_write = is_backed_up(&command) && !is_internal;
     command.request.filter(|_| is_write)
 }

@@ -11,14 +11,16 @@ mod faulty_disk;
 mod memory_disk;
 mod password_hash;
 mod runtime;
+mod split_mix;
 
 pub use blocking::{run_in_steps, run_on_worker, yield_now};
 pub use clock::Clock;
 pub use disk::{CORRUPT_FILE_PREFIX, Disk, File, FileIdentity};
-pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, surviving_ranges};
+pub use faulty_disk::{Fault, FaultyDisk, surviving_ranges};
 pub use memory_disk::MemoryDisk;
 pub use password_hash::{hash_password, verify_password};
 pub use runtime::{Runtime, Sleep};
+pub use split_mix::SplitMix64;
 
 mod host;
 pub use host::{

@@ -38,7 +38,7 @@ pub struct ConsensusOptions {
     pub is_copy: bool,
     /// Whether the disk is trusted never to lose a vote, so that the member need not query the
     /// voters' terms after startup.
-    pub trusts_disks: bool,
+    pub assumes_durability: bool,
     /// With leader leases enabled: the longest time for which this member may have promised not to
     /// vote before it restarted. `None` if they are disabled.
     pub previous_lease_promise: Option<Duration>,

@@ -17,7 +17,8 @@ const LEGACY_BUMP_UNIT: i64 = 1_000_000_000;
 /// A link to a generation that was already in the destination when the current one started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierGeneration {
-    pub history: u64,
+    #[serde(rename = "history")]
+    pub generation: u64,
     /// The generation's last log index at that time.
     pub index: u64,
     pub relation: Relation,
@@ -72,7 +73,7 @@ fn links_to<'a>(
         .end_marker
         .iter()
         .flat_map(|end| &end.earlier)
-        .filter(|it| it.history == earlier.generation.0)
+        .filter(|it| it.generation == earlier.generation.0)
 }
 
 /// What a cluster knows about itself when it starts a generation.
@@ -93,7 +94,7 @@ pub(crate) fn link_to_earlier(
     is_foreign: impl Fn(Position) -> bool,
 ) -> Vec<EarlierGeneration> {
     let link = |catalog: &Catalog, relation| EarlierGeneration {
-        history: catalog.generation.0,
+        generation: catalog.generation.0,
         index: end_position(catalog).index,
         relation,
     };
@@ -113,7 +114,7 @@ pub(crate) fn link_to_earlier(
     // Skip unreadable generations, which may belong to another user. Without a link, they have no
     // successor.
     for head in heads(others).filter(|head| head.read_error.is_none()) {
-        if links.iter().any(|link| link.history == head.generation.0) {
+        if links.iter().any(|link| link.generation == head.generation.0) {
             continue;
         }
         let mut known = others.iter().flat_map(|other| links_to(head, other));
@@ -146,7 +147,7 @@ fn relatives(source: RecoverySource, own_id: u64, all: &[Catalog]) -> Vec<&Catal
         catalog.generation.0 == source.generation
             || (source.cluster_id != 0 && cluster_id(catalog) == Some(source.cluster_id))
     };
-    let follows = |later: &Catalog, id: u64| inherited_links(later).any(|it| it.history == id);
+    let follows = |later: &Catalog, id: u64| inherited_links(later).any(|it| it.generation == id);
     let (mut found, mut rest): (Vec<_>, Vec<_>) = all
         .iter()
         .filter(|catalog| own_id == 0 || cluster_id(catalog) != Some(own_id))

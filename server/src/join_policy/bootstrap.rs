@@ -264,7 +264,7 @@ fn ensure_newest_backup(own: FoundBackup, other: &JoinerStatus) -> Result<(), Wa
         None if !other.starts_from_backup => Ok(()),
         None => Err(vec![BlockedReason::PeerCannotReadBackup(other.name.clone())]),
         Some(found) if found == FoundBackup::default() => Ok(()),
-        Some(found) if found.history == own.history && found.index <= own.index => Ok(()),
+        Some(found) if found.generation == own.generation && found.index <= own.index => Ok(()),
         Some(_) => Err(vec![BlockedReason::PeerHasNewerBackup(other.name.clone())]),
     }
 }

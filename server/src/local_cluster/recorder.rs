@@ -225,8 +225,8 @@ impl Recorder {
 /// The part of `message` to record. Snapshots are not needed, and passwords and tokens must not be
 /// recorded.
 fn redacted(method: &str, message: &Bytes) -> Blob {
-    let is_left_out = ["Auth", "User", "Snapshot"].iter().any(|start| method.starts_with(start));
-    Blob(if is_left_out { Bytes::new() } else { message.clone() })
+    let is_redacted = ["Auth", "User", "Snapshot"].iter().any(|start| method.starts_with(start));
+    Blob(if is_redacted { Bytes::new() } else { message.clone() })
 }
 
 /// Polls until `condition` is true, and returns whether that happened within `limit`. Polling uses

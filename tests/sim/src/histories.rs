@@ -180,12 +180,13 @@ mod tests {
 
     #[test]
     fn state_transfer_packets_are_recognized_by_their_first_bytes() {
-        let past = Some(Box::default());
-        let chunk = PeerRequest { past, ..PeerRequest::new(Request::Snapshot(Default::default())) };
+        let summary = Some(Box::default());
+        let chunk =
+            PeerRequest { summary, ..PeerRequest::new(Request::Snapshot(Default::default())) };
         assert!(chunk.encode_to_vec().starts_with(SNAPSHOT_REQUEST_PREFIX));
         let part = PeerResponse::new(Response::FetchState(Default::default()));
         assert!(
-            PeerResponse { past: chunk.past, ..part }
+            PeerResponse { summary: chunk.summary, ..part }
                 .encode_to_vec()
                 .starts_with(FETCH_STATE_RESPONSE_PREFIX)
         );

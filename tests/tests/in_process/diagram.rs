@@ -50,8 +50,8 @@ fn simulate(seed: u64) -> Value {
         lab.run(1 + random.next_below(20).pow(2) / 2);
     }
     lab.run(500);
-    let look = Query::Diagram(TimeRange { from_ms: 0, to_ms: 0 });
-    let Ok(LabResponse::Seen(seen)) = lab.request(|id| Request::Look { id, look }) else {
+    let query = Query::Diagram(TimeRange { from_ms: 0, to_ms: 0 });
+    let Ok(LabResponse::QueryResult(seen)) = lab.request(|id| Request::Query { id, query }) else {
         panic!()
     };
     let QueryResult::Diagram(diagram) = *seen else { panic!("{seen:?}") };

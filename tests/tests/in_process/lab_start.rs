@@ -19,8 +19,9 @@ fn the_first_leader_wins_term_1_at_once_and_the_first_write_has_index_2() {
         assert_eq!(votes, [(1, winner)], "{nodes} nodes");
         lab.run(10_000);
         assert_eq!(lab.exec("put a 1", None).stdout, "OK\n");
-        let look = Query::Log(LogQuery { node: Some(leader), ..LogQuery::default() });
-        let Ok(LabResponse::Seen(result)) = lab.request(|id| Request::Look { id, look }) else {
+        let query = Query::Log(LogQuery { node: Some(leader), ..LogQuery::default() });
+        let Ok(LabResponse::QueryResult(result)) = lab.request(|id| Request::Query { id, query })
+        else {
             panic!("no log");
         };
         let QueryResult::Log(log) = *result else { panic!("{result:?}") };

@@ -635,7 +635,7 @@ fn an_experiment_whose_replay_diverges_is_loaded_with_a_warning() {
         let experiment = experiment.to_string();
         let mut other = Laboratory::new(settings(1, 1));
         let response = other.request(|id| Request::Load { id, experiment });
-        let Ok(LabResponse::OtherCourse(divergence)) = response else { panic!("{response:?}") };
+        let Ok(LabResponse::Diverged(divergence)) = response else { panic!("{response:?}") };
         assert_eq!(other.exec("get a", None).stdout, "a\n1\n");
         divergence.to_string()
     };

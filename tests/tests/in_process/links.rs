@@ -224,7 +224,7 @@ fn outcome_in_another_release(mut link: Value) -> ReplayOutcome {
     link["trace_hash"] = "another".into();
     let experiment = link.to_string();
     match Laboratory::new(settings(1, 1)).request(|id| Request::Load { id, experiment }) {
-        Ok(LabResponse::OtherCourse(divergence)) => divergence.outcome,
+        Ok(LabResponse::Diverged(divergence)) => divergence.outcome,
         other => panic!("{other:?}"),
     }
 }

@@ -10,8 +10,8 @@ fn try_query(lab: &mut Laboratory, name: &str, options: Value) -> Result<Value, 
     let mut options = options.as_object().cloned().unwrap_or_default();
     let query = Query::from_options(name, &mut options)?;
     assert!(options.is_empty(), "{options:?}");
-    match lab.request(|id| Request::Look { id, look: query })? {
-        LabResponse::Seen(result) => Ok(result.to_json()),
+    match lab.request(|id| Request::Query { id, query })? {
+        LabResponse::QueryResult(result) => Ok(result.to_json()),
         other => panic!("{other:?}"),
     }
 }

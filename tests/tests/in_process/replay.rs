@@ -22,7 +22,7 @@ fn load(saved: &Value) -> Loaded {
     let (mut lab, experiment) = (Laboratory::new(settings(1, 1)), saved.to_string());
     let outcome = match lab.request(|id| Request::Load { id, experiment }) {
         Ok(LabResponse::Text(_)) => None,
-        Ok(LabResponse::OtherCourse(divergence)) => Some(divergence.outcome),
+        Ok(LabResponse::Diverged(divergence)) => Some(divergence.outcome),
         other => panic!("{other:?}"),
     };
     Loaded { lab, outcome }

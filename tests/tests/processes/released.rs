@@ -113,7 +113,7 @@ fn check_saved_experiment(format: &Path, name: &str, keys: &[&str]) -> Result<()
         Ok(LabResponse::Text(hash)) => {
             ensure!(saved.contains(&hash), "{hash} is not the saved hash")
         }
-        Ok(LabResponse::OtherCourse(divergence))
+        Ok(LabResponse::Diverged(divergence))
             if divergence.outcome == ReplayOutcome::Same || !saved.contains("\"outcome\"") => {}
         other => bail!("{name}: {other:?}"),
     }

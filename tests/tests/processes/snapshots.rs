@@ -573,8 +573,8 @@ fn normalized_output(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
         let lines = text.lines();
-        let left_out = ["\tinfo\t", "--timeout ", "(not in etcd)"];
-        let lines = lines.filter(|line| !left_out.iter().any(|part| line.contains(part)));
+        let skipped = ["\tinfo\t", "--timeout ", "(not in etcd)"];
+        let lines = lines.filter(|line| !skipped.iter().any(|part| line.contains(part)));
         lines.collect::<Vec<_>>().join("\n")
     };
     (output.status.code(), text(&output.stdout), text(&output.stderr))

@@ -207,8 +207,8 @@ async fn request_string(engine: Engine, make: impl FnOnce(u64) -> Request) -> Re
 async fn load(engine: Engine, experiment: JsValue) -> Reply {
     let experiment = experiment.as_string().ok_or("load takes the string that save returned")?;
     match engine.request(|id| Request::Load { id, experiment }).await? {
-        LabResponse::OtherCourse(course) if course.outcome != ReplayOutcome::Same => {
-            Ok(course.to_string().into())
+        LabResponse::Diverged(divergence) if divergence.outcome != ReplayOutcome::Same => {
+            Ok(divergence.to_string().into())
         }
         _ => Ok(JsValue::UNDEFINED),
     }

@@ -30,12 +30,12 @@ pub(super) async fn query(engine: Engine, name: &'static str, options: JsValue) 
         other => return Err(format!("{name} takes an object of options, not {other}")),
     };
     options.retain(|_, value| !value.is_null());
-    let look = Query::from_options(name, &mut options)?;
+    let query = Query::from_options(name, &mut options)?;
     if let Some(unknown) = options.keys().next() {
         return Err(format!("{name} has no option `{unknown}`"));
     }
-    match engine.request(|id| Request::Look { id, look }).await? {
-        LabResponse::Seen(result) => match *result {
+    match engine.request(|id| Request::Query { id, query }).await? {
+        LabResponse::QueryResult(result) => match *result {
             QueryResult::Events(events) => {
                 let names = MemberNames::new(events.members.clone());
                 to_js(

@@ -199,7 +199,7 @@ impl Connection {
                 return false;
             }
         }
-        matches!(result, Err(_) | Ok(LabResponse::OtherCourse(_)))
+        matches!(result, Err(_) | Ok(LabResponse::Diverged(_)))
     }
 
     /// Stores the output of a captured command. Returns false for other commands.

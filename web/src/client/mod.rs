@@ -159,7 +159,7 @@ impl Engine {
         if let Some(speed) = speed {
             let id = self.next_id();
             connection.pending_speed.set(Some(PendingSpeed { speed, confirmation: id }));
-            connection.send(Request::Look { id, look: Query::Clients });
+            connection.send(Request::Query { id, query: Query::Clients });
         }
     }
 
@@ -229,15 +229,15 @@ impl Engine {
 
     /// Runs several queries at the same virtual time.
     pub(crate) async fn query_all(&self, looks: &[Query]) -> Vec<Result<QueryResult, String>> {
-        let ask = |look: &Query| {
-            let look = look.clone();
-            self.call(Errors::HandledByCaller, |id| Request::Look { id, look })
+        let ask = |query: &Query| {
+            let query = query.clone();
+            self.call(Errors::HandledByCaller, |id| Request::Query { id, query })
         };
         let pending: Vec<_> = looks.iter().map(ask).collect();
         let mut results = Vec::new();
         for response in pending {
             results.push(response.await.and_then(|response| match response {
-                LabResponse::Seen(result) => Ok(*result),
+                LabResponse::QueryResult(result) => Ok(*result),
                 _ => Err(self.connection().stop_reason()),
             }));
         }

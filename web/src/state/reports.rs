@@ -37,14 +37,16 @@ impl State {
                 }
             }
             Report::Done { result: Err(sentence), .. } => self.view.push_notice(sentence, true),
-            Report::Done { result: Ok(LabResponse::OtherCourse(course)), .. } => {
-                match course.outcome {
+            Report::Done { result: Ok(LabResponse::Diverged(divergence)), .. } => {
+                match divergence.outcome {
                     ReplayOutcome::Same => {}
-                    ReplayOutcome::ProbablySame => self.view.push_notice(course.to_string(), true),
+                    ReplayOutcome::ProbablySame => {
+                        self.view.push_notice(divergence.to_string(), true)
+                    }
                     // Keep this notice until it is closed: a replay can take long, and the visitor
                     // may be away when it ends.
                     ReplayOutcome::Changed | ReplayOutcome::Doubtful => {
-                        self.view.push_notice(course.to_string(), false)
+                        self.view.push_notice(divergence.to_string(), false)
                     }
                 }
             }

@@ -73,7 +73,7 @@ fn replay_divergence_warning_stays_until_dismissed() {
         (ReplayOutcome::Doubtful, Some(false)),
     ] {
         let mut state = State::default();
-        let result = Ok(LabResponse::OtherCourse(ReplayDivergence { outcome, left_out: 0 }));
+        let result = Ok(LabResponse::Diverged(ReplayDivergence { outcome, skipped_actions: 0 }));
         state.reduce(Msg::EngineReport(Report::Done { id: 1, result }, 0.0));
         assert_eq!(state.view.notices.first().map(|notice| notice.expires), expires, "{outcome:?}");
         state.reduce(Msg::NewExperiment);

@@ -25,8 +25,10 @@ async fn end(context: &Context<'_>) -> Result<(), Failure> {
         UNIMPLEMENTED => Failure::error("this server has no backup to end"),
         _ => error.into(),
     })?;
-    context.print(&match ended.history {
-        Some(history) => format!("The generation {history:016x} has ended; its files are kept."),
+    context.print(&match ended.generation {
+        Some(generation) => {
+            format!("The generation {generation:016x} has ended; its files are kept.")
+        }
         None => "The cluster had no backup.".to_owned(),
     });
     context.print("Members with --backup-to will start a new generation.");

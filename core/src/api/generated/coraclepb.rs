@@ -7,7 +7,7 @@ pub struct Command {
     pub id: u64,
     /// The caller on whose behalf the command was proposed; absent for a client without credentials.
     #[prost(message, optional, tag = "50")]
-    pub asker: ::core::option::Option<Asker>,
+    pub requester: ::core::option::Option<Requester>,
     /// When the leader appended the command, in Unix milliseconds; 0 if it records no timestamps.
     /// Stored commands may lack this field and the following ones, so the result of a command must not
     /// depend on them.
@@ -107,7 +107,7 @@ pub struct BackupMark {
     pub sequence: u64,
     /// The random ID of the generation, under which this cluster's files are stored.
     #[prost(uint64, tag = "2")]
-    pub history: u64,
+    pub generation: u64,
     #[prost(uint64, tag = "3")]
     pub member: u64,
     /// The latest recovery point.
@@ -129,7 +129,7 @@ pub struct BackupMark {
     /// If `is_ended` is set, the ID of the ended generation, to which `keys` belongs. 0 if there was
     /// none, or in a mark written before 0.5.0.
     #[prost(uint64, tag = "9")]
-    pub ended_history: u64,
+    pub ended_generation: u64,
     /// A checksum of the destination's address, if the writer has found a separately mounted file
     /// system there; otherwise 0.
     #[prost(uint32, tag = "10")]
@@ -137,7 +137,7 @@ pub struct BackupMark {
 }
 /// The caller of a request, as identified by the member that received it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Asker {
+pub struct Requester {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
     /// The auth revision at which the user was identified. Permissions must not have changed since.
@@ -492,10 +492,10 @@ pub mod peer_credential {
 pub struct PeerRequest {
     /// The caller of a forwarded lease request.
     #[prost(message, optional, tag = "50")]
-    pub asker: ::core::option::Option<Asker>,
+    pub requester: ::core::option::Option<Requester>,
     /// The sender's lineage summary.
     #[prost(message, optional, boxed, tag = "51")]
-    pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
+    pub summary: ::core::option::Option<::prost::alloc::boxed::Box<LineageSummary>>,
     #[prost(
         oneof = "peer_request::Request",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19"
@@ -550,7 +550,7 @@ pub mod peer_request {
 pub struct PeerResponse {
     /// The responder's lineage summary. Present only if the request carried one.
     #[prost(message, optional, boxed, tag = "51")]
-    pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
+    pub summary: ::core::option::Option<::prost::alloc::boxed::Box<LineageSummary>>,
     #[prost(
         oneof = "peer_response::Response",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 17, 18, 19, 20, 15"
@@ -597,7 +597,7 @@ pub mod peer_response {
         #[prost(message, tag = "19")]
         Space(super::Space),
         #[prost(message, tag = "20")]
-        Newcomer(super::Newcomer),
+        Newcomer(super::JoinerStatus),
         /// An error from the table in `error`, with its gRPC code and text.
         #[prost(message, tag = "15")]
         Error(super::Status),
@@ -605,7 +605,7 @@ pub mod peer_response {
 }
 /// A summary of the sender's lineage, which the receiver compares with its own for divergence.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Past {
+pub struct LineageSummary {
     #[prost(fixed64, tag = "1")]
     pub cluster_id: u64,
     /// See `Lineage`.
@@ -634,7 +634,7 @@ pub struct Past {
     pub receiver_has_run: bool,
     /// Set if the sender has detected that the receiver has diverged.
     #[prost(message, optional, tag = "11")]
-    pub finding: ::core::option::Option<Finding>,
+    pub finding: ::core::option::Option<DivergenceEvidence>,
     /// The sender's member record, sent with a finding because the receiver's table may lack it.
     #[prost(message, optional, boxed, tag = "12")]
     pub sender: ::core::option::Option<
@@ -690,8 +690,8 @@ pub struct StoredHash {
 }
 /// The evidence that two members have diverged.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Finding {
-    #[prost(enumeration = "finding::Kind", tag = "1")]
+pub struct DivergenceEvidence {
+    #[prost(enumeration = "divergence_evidence::Kind", tag = "1")]
     pub kind: i32,
     #[prost(uint64, tag = "2")]
     pub index: u64,
@@ -699,8 +699,8 @@ pub struct Finding {
     #[prost(fixed64, tag = "3")]
     pub copy: u64,
 }
-/// Nested message and enum types in `Finding`.
-pub mod finding {
+/// Nested message and enum types in `DivergenceEvidence`.
+pub mod divergence_evidence {
     #[derive(
         Clone,
         Copy,
@@ -988,7 +988,7 @@ pub struct Members {}
 /// The response to `Members` from a process that has no data and is looking for its cluster
 /// (`--join`).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Newcomer {
+pub struct JoinerStatus {
     /// A random number that lets the process detect that it has contacted itself.
     #[prost(fixed64, tag = "1")]
     pub nonce: u64,
@@ -1022,7 +1022,7 @@ pub struct Newcomer {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundBackup {
     #[prost(fixed64, tag = "1")]
-    pub history: u64,
+    pub generation: u64,
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }

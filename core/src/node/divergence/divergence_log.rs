@@ -188,7 +188,7 @@ impl DivergenceLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::coraclepb::finding::Kind;
+    use crate::api::coraclepb::divergence_evidence::Kind;
     use crate::platform::MemoryDisk;
 
     fn summary(applied: u64) -> LineageSummary {
@@ -239,14 +239,14 @@ mod tests {
 
     #[test]
     fn a_divergence_is_cleared_only_when_the_peer_has_new_data() {
-        for (case, past, upto, is_over) in [
+        for (case, summary, upto, is_over) in [
             ("it still has the entry", summary(12), 9, false),
             ("it agrees at the entry", summary(12), 10, true),
             ("it is an older copy now", summary(9), 9, true),
             ("it has taken the cluster's data", LineageSummary { copy: 7, ..summary(12) }, 9, true),
         ] {
             let mut ledger = divergence_log();
-            ledger.record_comparison(2, &past, &agreement_up_to(upto), 0);
+            ledger.record_comparison(2, &summary, &agreement_up_to(upto), 0);
             assert_eq!(ledger.differences.is_empty(), is_over, "{case}");
         }
     }

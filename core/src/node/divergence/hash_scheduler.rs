@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{DivergenceDetector, PeerLineage};
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::coraclepb::{ComparisonMark, StoredHash};
 use crate::lineage::HashCheckpoint;
 use crate::mvcc::{HashKvSteps, Store};

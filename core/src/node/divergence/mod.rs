@@ -34,7 +34,7 @@ pub(super) use self::entries::find_committed_conflict;
 pub(super) use self::hash_scheduler::HashScheduler;
 pub(super) use self::resolver::DivergenceResolver;
 pub(super) use self::transport::DivergenceTransport;
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{DivergenceEvidence, LineageSummary, LogId};
 use crate::cluster::{MemberIdentity, Members};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{Divergence, DivergenceDetector, REPLACE_FILE, WipeStatus};
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};

@@ -46,14 +46,14 @@ impl Transport for DivergenceTransport {
                 rejection.to_string(),
             )))));
         }
-        request.past = Some(detector.summary_for(member));
+        request.summary = Some(detector.summary_for(member));
         let call = self.inner.call(target, request, timeout);
         Box::pin(async move {
             let response = call.await?;
-            if response.past.is_none() {
+            if response.summary.is_none() {
                 detector.record_missing_summary(member);
             }
-            let verdict = detector.check_summary(member, response.past.as_deref());
+            let verdict = detector.check_summary(member, response.summary.as_deref());
             // A response changes no committed entry, so an incomplete summary is acceptable.
             match verdict.rejection().filter(|_| !passes && verdict != PeerVerdict::Incomplete) {
                 None => Ok(response),

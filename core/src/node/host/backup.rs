@@ -77,7 +77,7 @@ impl BackupSource {
         let command = Command {
             id,
             request: Some(no_op_request()),
-            asker: Identity::Internal.to_requester(),
+            requester: Identity::Internal.to_requester(),
             backup_mark: mark.encode_to_vec().into(),
             ..Command::default()
         };
@@ -101,9 +101,9 @@ impl BackupSource {
             let former = self.backup_mark();
             let ended = former.unwrap_or_default().end_generation(self.platform.random());
             self.propose_backup_mark(ended).await?;
-            if self.backup_mark().map(|it| it.history) != former.map(|it| it.history) {
-                let generation = former.filter(|it| !it.is_ended).map(|it| it.history);
-                return Ok(EndBackupResponse { history: generation });
+            if self.backup_mark().map(|it| it.generation) != former.map(|it| it.generation) {
+                let generation = former.filter(|it| !it.is_ended).map(|it| it.generation);
+                return Ok(EndBackupResponse { generation });
             }
         }
         let text = "the backup's writer was faster each time; retry the command";
@@ -159,7 +159,7 @@ impl BackupSource {
 impl BackupMark {
     /// The cluster's latest backup generation, even if it has ended; 0 if it is unknown.
     pub fn last_generation(self) -> u64 {
-        if self.is_ended { self.ended_history } else { self.history }
+        if self.is_ended { self.ended_generation } else { self.generation }
     }
 
     /// Returns the backup mark that ends this mark's generation. The new mark names a `random`
@@ -167,10 +167,10 @@ impl BackupMark {
     pub fn end_generation(self, random: u64) -> BackupMark {
         BackupMark {
             sequence: self.sequence + 1,
-            history: random,
+            generation: random,
             is_ended: true,
             keys: self.keys,
-            ended_history: self.last_generation(),
+            ended_generation: self.last_generation(),
             ..BackupMark::default()
         }
     }

@@ -92,7 +92,7 @@ impl PeerClient {
         };
         let target = self.members.peer_target(member);
         let request =
-            pb::PeerRequest { asker: who.to_requester(), ..pb::PeerRequest::new(request) };
+            pb::PeerRequest { requester: who.to_requester(), ..pb::PeerRequest::new(request) };
         let is_leader = self.leader_state.role().leader == Some(id);
         if is_leader {
             self.leader_link.expect_response();

@@ -113,7 +113,8 @@ pub(super) async fn is_confirmed(
 }
 
 fn confirms_offer(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
-    let PeerResponse { response: Some(Response::PreVote(_)), past: Some(second) } = response else {
+    let PeerResponse { response: Some(Response::PreVote(_)), summary: Some(second) } = response
+    else {
         return false;
     };
     compare(&LineageState::from_summary(offer.summary), second)

@@ -65,7 +65,7 @@ impl RepairPeers {
         request: Request,
         limit: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        let request = PeerRequest { past: self.summary.clone(), ..PeerRequest::new(request) };
+        let request = PeerRequest { summary: self.summary.clone(), ..PeerRequest::new(request) };
         self.platform.transport().call(target.clone(), request, limit)
     }
 
@@ -97,7 +97,7 @@ impl RepairPeers {
             }
         };
         let reply = select(reply.boxed(), silence.boxed()).await.factor_first().0;
-        let PeerResponse { response, past: summary } = reply.map_err(FetchError::Transport)?;
+        let PeerResponse { response, summary } = reply.map_err(FetchError::Transport)?;
         match response {
             Some(Response::Error(error)) if error == to_wire_status(&Error::Corrupt) => {
                 Err(FetchError::Corrupt)

@@ -246,8 +246,12 @@ impl Proposer {
         if self.divergence.has_stopped_serving() {
             return Err(divergence::divergence_error());
         }
-        let command =
-            Command { id, request: Some(request), asker: who.to_requester(), ..Command::default() };
+        let command = Command {
+            id,
+            request: Some(request),
+            requester: who.to_requester(),
+            ..Command::default()
+        };
         if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
@@ -334,7 +338,7 @@ impl Proposer {
             id: self.shared.command_ids.next(),
             // This request is a no-op.
             request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
-            asker: Identity::Internal.to_requester(),
+            requester: Identity::Internal.to_requester(),
             comparison_mark: Some(checkpoint),
             ..Command::default()
         };

@@ -102,7 +102,7 @@ impl PeerService {
         from: u64,
         request: pb::PeerRequest,
     ) -> pb::PeerResponse {
-        let pb::PeerRequest { request, asker: requester, past: summary } = request;
+        let pb::PeerRequest { request, requester, summary } = request;
         if self.members.is_removed(from) && !self.may_still_lead(from, &request) {
             return pb::PeerResponse::new(Response::Error(PeerError::Removed.to_wire()));
         }
@@ -122,7 +122,7 @@ impl PeerService {
             summary.terms = whole.terms;
             summary.omits_earlier_terms = whole.omits_earlier_terms;
         }
-        pb::PeerResponse { response: Some(response), past: summary }
+        pb::PeerResponse { response: Some(response), summary }
     }
 
     /// Validates `request`, and checks its sender for divergence from this member. Returns the

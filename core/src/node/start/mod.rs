@@ -90,7 +90,7 @@ impl Node {
             Vec::new()
         };
         let inner = platform.transport();
-        let transport: Arc<dyn Transport> = match config.trusts_disks {
+        let transport: Arc<dyn Transport> = match config.assumes_durability {
             true => inner,
             false => Arc::new(DivergenceTransport { detector: divergence.clone(), inner }),
         };
@@ -209,8 +209,8 @@ async fn open<R: AsyncRuntime>(
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
     let overwritten = Arc::new(OverwrittenEntries::open(disk)?);
-    let trusts_disks = config.trusts_disks || config.limits.trusts_disk;
-    if members.list().len() > 1 && !plan.continues_alone && !trusts_disks {
+    let is_disk_reliable = config.assumes_durability || config.limits.disk_detects_corruption;
+    if members.list().len() > 1 && !plan.continues_alone && !is_disk_reliable {
         overwritten.copy_uncommitted(&log, state.lineage.state().applied)?;
     }
     Ok(OpenedStorage {
@@ -577,7 +577,7 @@ fn consensus_options(
         pre_vote: config.pre_vote,
         may_be_wiped: !config.bootstrap_timeout.is_zero(),
         is_copy: false,
-        trusts_disks: config.trusts_disks,
+        assumes_durability: config.assumes_durability,
         previous_lease_promise,
         window_bytes: config.limits.replication_window_bytes,
         max_payload_entries: config.limits.max_payload_entries,

@@ -75,7 +75,7 @@ impl Evidence {
         let is_only_member = members.list().len() == 1;
         let resumed = interrupted_force(&state.backend)?;
         let mut evidence = Evidence {
-            is_copy: !config.trusts_disks && is_copied_log(&*disk),
+            is_copy: !config.assumes_durability && is_copied_log(&*disk),
             is_overwritten: is_only_member
                 && Backend::has_older_database(&*disk)?
                 && crate::wal::exists_on(&*disk)?,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::cluster::{Cluster, HEALTH_INTERVAL, RunOnCluster};
 use super::lost_logs::{Files, files, restore_files};
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{FetchState, PeerRequest};
 use crate::api::etcdserverpb as pb;
@@ -356,12 +356,13 @@ fn fetch_state_response_has_the_full_lineage_summary() {
     let (cluster, [leader, requester, _]) = three_members(with_self_healing);
     let leader = &cluster.nodes[&leader];
     let requester = &cluster.nodes[&requester];
-    let past = Some(requester.handles.divergence.summary_for(leader.member_id()));
+    let summary = Some(requester.handles.divergence.summary_for(leader.member_id()));
     let fetch =
         Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0), bytes: 0 });
-    let request = PeerRequest { past, ..PeerRequest::new(fetch) };
-    let past = leader.handle_peer(requester.member_id(), request).block_on(&cluster).past.unwrap();
-    assert!(past.terms.len() > 1 && !past.omits_earlier_terms, "{past:?}");
+    let request = PeerRequest { summary, ..PeerRequest::new(fetch) };
+    let summary =
+        leader.handle_peer(requester.member_id(), request).block_on(&cluster).summary.unwrap();
+    assert!(summary.terms.len() > 1 && !summary.omits_earlier_terms, "{summary:?}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::divergence::{
     put_keys, repair, roll_back, stored_keys, three_members, with_self_healing, with_snapshots,
 };
 use super::lost_logs::Files;
-use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::divergence_evidence::Kind;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::backend::Bucket;

@@ -48,7 +48,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// called before voting for `sender` or acknowledging its entries.
     pub(in crate::raft) async fn recover_term(&self, sender: &pb::Vote) {
         let context = &self.context;
-        if context.options.trusts_disks {
+        if context.options.assumes_durability {
             return;
         }
         let mut log_end_reported = context.log_end_reported.lock().subscribe();

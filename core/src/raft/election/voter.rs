@@ -155,7 +155,9 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// candidate would keep raising the term, and so block the only member that can be elected.
     async fn vetoes_pre_vote(&self, request: &pb::VoteRequest) -> bool {
         let is_candidacy = request.last_log_id.is_some();
-        is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(request).await
+        is_candidacy
+            && !self.context.options.assumes_durability
+            && !self.context.may_elect(request).await
     }
 
     pub(super) fn voter_state(&self) -> VoterState {

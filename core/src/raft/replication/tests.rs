@@ -43,7 +43,7 @@ impl Transport for FixedResponder {
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         let response = Some(self.response.clone());
-        Box::pin(async move { Ok(PeerResponse { response, past: None }) })
+        Box::pin(async move { Ok(PeerResponse { response, summary: None }) })
     }
 }
 

@@ -435,7 +435,7 @@ impl Conductor {
             Request::Visible(visible) => self.pacer.set_visible(visible, self.now),
             Request::Frame { id } => self.frame_requests.push((id, self.time_limit())),
             Request::State { id } => self.request_hashes(id),
-            Request::Look { id, look: query } => self.handle_query(id, query),
+            Request::Query { id, query } => self.handle_query(id, query),
             Request::Holds { id, condition } => self.handle_condition_query(id, &condition),
             Request::Until { id, condition, limit_ms } => self.run_until(id, &condition, limit_ms),
             Request::Show { id, millis, speed } => self.run_paced(id, millis, speed),

@@ -77,7 +77,7 @@ impl Conductor {
     pub(super) fn handle_query(&mut self, id: u64, query: Query) {
         match self.resolve_query(&query) {
             Ok(QuerySource::Conductor(result)) => {
-                self.respond(id, Ok(LabResponse::Seen(Box::new(result))))
+                self.respond(id, Ok(LabResponse::QueryResult(Box::new(result))))
             }
             Ok(QuerySource::Node(node)) => self.query_node(node, query, QueryPurpose::Respond(id)),
             Err(message) => self.respond(id, Err(message)),
@@ -186,7 +186,7 @@ impl Conductor {
         let Some((_, purpose)) = index.and_then(|index| open.remove(index)) else { return };
         match purpose {
             QueryPurpose::Respond(id) => {
-                self.respond(id, result.map(|result| LabResponse::Seen(Box::new(result))))
+                self.respond(id, result.map(|result| LabResponse::QueryResult(Box::new(result))))
             }
             QueryPurpose::MatchPattern(pattern) => {
                 let is_match =

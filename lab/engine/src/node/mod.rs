@@ -493,7 +493,7 @@ impl NodeProcess {
     ) {
         let Ok(request) = PeerRequest::decode(Bytes::from(data)) else { return };
         // A server's handshake rejects members of another cluster, such as a restored one.
-        if request.past.as_ref().is_some_and(|sender| sender.cluster_id != node.cluster_id()) {
+        if request.summary.as_ref().is_some_and(|sender| sender.cluster_id != node.cluster_id()) {
             return;
         }
         let restarts_timer = platform::restarts_timer(&request);
@@ -622,7 +622,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
         // In lessons, the checks for lost writes are disabled, to show which of Raft's rules break
         // if a disk loses synced writes.
-        trusts_disks: !tuning.loses_unsynced,
+        assumes_durability: !tuning.loses_unsynced,
         compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: limits(tuning),

@@ -116,13 +116,15 @@ pub enum LabResponse {
     Nothing,
     State(Box<Lab>),
     Text(String),
-    Seen(Box<QueryResult>),
+    #[serde(rename = "Seen")]
+    QueryResult(Box<QueryResult>),
     /// Whether the condition holds.
     Holds(bool),
     /// The virtual milliseconds that elapsed before the condition became true.
     Took(f64),
     /// The experiment was loaded, but its replay diverged from the saved trace.
-    OtherCourse(ReplayDivergence),
+    #[serde(rename = "OtherCourse")]
+    Diverged(ReplayDivergence),
     Past(Box<PastRun>),
 }
 
@@ -140,7 +142,8 @@ pub struct PastRun {
 pub struct ReplayDivergence {
     pub outcome: ReplayOutcome,
     /// How many actions were skipped because they were impossible.
-    pub left_out: usize,
+    #[serde(rename = "left_out")]
+    pub skipped_actions: usize,
 }
 
 /// Whether a replay ends with the same leader, keys, running nodes and cut links as the original
@@ -177,7 +180,7 @@ impl fmt::Display for ReplayDivergence {
                  course. Saving or sharing it again keeps all its actions."
             }
         })?;
-        match self.left_out {
+        match self.skipped_actions {
             0 => Ok(()),
             count => write!(f, " Actions that were impossible and were skipped: {count}."),
         }

@@ -62,9 +62,11 @@ pub enum Request {
         id: u64,
     },
     /// Runs a read-only query.
-    Look {
+    #[serde(rename = "Look")]
+    Query {
         id: u64,
-        look: Query,
+        #[serde(rename = "look")]
+        query: Query,
     },
     /// Checks whether a condition holds now. `condition` is the JSON of a
     /// [`crate::queries::Condition`].

@@ -198,8 +198,8 @@ impl<T: Terminal> Laboratory for SimulatedLearner<'_, T> {
         self.terminal.state().await
     }
 
-    async fn query(&self, look: Query) -> Result<QueryResult, String> {
-        self.terminal.query(look).await
+    async fn query(&self, query: Query) -> Result<QueryResult, String> {
+        self.terminal.query(query).await
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {

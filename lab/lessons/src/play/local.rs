@@ -264,9 +264,9 @@ impl Laboratory for LocalLab {
         Ok(self.host.borrow().conductor.lab())
     }
 
-    async fn query(&self, look: Query) -> Result<QueryResult, String> {
-        match self.request(|id| Request::Look { id, look })? {
-            LabResponse::Seen(result) => Ok(*result),
+    async fn query(&self, query: Query) -> Result<QueryResult, String> {
+        match self.request(|id| Request::Query { id, query })? {
+            LabResponse::QueryResult(result) => Ok(*result),
             _ => Err(NO_RESPONSE.to_owned()),
         }
     }

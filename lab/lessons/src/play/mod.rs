@@ -73,7 +73,7 @@ pub trait Laboratory {
     async fn start(&self, settings: Settings) -> Result<(), String>;
     async fn state(&self) -> Result<Lab, String>;
     /// Runs a read-only query.
-    async fn query(&self, look: Query) -> Result<QueryResult, String>;
+    async fn query(&self, query: Query) -> Result<QueryResult, String>;
     async fn act(&self, action: Action) -> Result<(), String>;
     /// Hook that is called after all actions of one instruction.
     async fn after_actions(&self) -> Result<(), String> {

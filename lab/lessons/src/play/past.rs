@@ -66,8 +66,9 @@ impl Replay {
         Ok(Replay { lab, command_ids })
     }
 
-    fn query(&self, look: Query) -> Result<QueryResult, String> {
-        let LabResponse::Seen(mut result) = self.lab.request(|id| Request::Look { id, look })?
+    fn query(&self, query: Query) -> Result<QueryResult, String> {
+        let LabResponse::QueryResult(mut result) =
+            self.lab.request(|id| Request::Query { id, query })?
         else {
             return Err(String::new());
         };

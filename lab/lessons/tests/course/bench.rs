@@ -115,9 +115,9 @@ impl Laboratory for TestBench {
         Ok(self.with_lab(|it| it.conductor.lab()))
     }
 
-    async fn query(&self, look: Query) -> Result<QueryResult, String> {
-        match self.with_lab(|it| it.request(|id| Request::Look { id, look }))? {
-            LabResponse::Seen(result) => Ok(*result),
+    async fn query(&self, query: Query) -> Result<QueryResult, String> {
+        match self.with_lab(|it| it.request(|id| Request::Query { id, query }))? {
+            LabResponse::QueryResult(result) => Ok(*result),
             _ => Err("no look was answered".to_owned()),
         }
     }

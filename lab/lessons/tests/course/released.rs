@@ -201,7 +201,7 @@ fn load(lab: &mut Laboratory, experiment: String) -> ReplayOutcome {
     let count = |text: &str| Experiment::parse(text).expect("a run").actions.len();
     let actions = count(&experiment);
     let response = lab.request(|id| Request::Load { id, experiment });
-    let Ok(LabResponse::OtherCourse(divergence)) = response else { panic!("{response:?}") };
+    let Ok(LabResponse::Diverged(divergence)) = response else { panic!("{response:?}") };
     assert_eq!(count(&lab.request_string(|id| Request::Save { id })), actions);
     divergence.outcome
 }

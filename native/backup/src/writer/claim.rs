@@ -58,7 +58,7 @@ impl Claimant {
     pub(super) fn claim(&mut self) -> Result<Option<WriterSession>> {
         let seen = self.writer.source.mark();
         let mark = seen.unwrap_or_default();
-        let history = Generation(mark.history);
+        let generation = Generation(mark.generation);
         match check_compatibility(seen, &self.writer.encoding) {
             Compatibility::NoGeneration if seen.is_none() => {
                 self.reject_plaintext().and_then(|()| self.start_generation(mark))
@@ -66,16 +66,16 @@ impl Claimant {
             Compatibility::NoGeneration => self.start_generation(mark),
             Compatibility::Continue => self.resume(mark),
             Compatibility::Replace => {
-                self.probe(history)?;
+                self.probe(generation)?;
                 let session = self.start_generation(mark)?;
                 if session.is_some() {
-                    tracing::warn!(%history, files = %mark_layers(mark),
+                    tracing::warn!(history = %generation, files = %mark_layers(mark),
                         "the backup is starting a new generation for its new flags; the earlier \
                          one never expires, so delete it when you no longer need it");
                 }
                 Ok(session)
             }
-            Compatibility::Reject => Err(self.encoding_mismatch(history, mark_layers(mark))),
+            Compatibility::Reject => Err(self.encoding_mismatch(generation, mark_layers(mark))),
         }
     }
 
@@ -186,12 +186,13 @@ impl Claimant {
         let begun = |mark: BackupMark| BackupMark {
             mounted_address,
             sequence: mark.sequence,
-            history: generation.0,
+            generation: generation.0,
             is_compressed: end.encoding.is_compressed,
             keys: end.encoding.keys_checksum(),
             ..BackupMark::default()
         };
-        if !writer.propose_mark(|mark| (mark.history == former.history).then(|| begun(mark))) {
+        if !writer.propose_mark(|mark| (mark.generation == former.generation).then(|| begun(mark)))
+        {
             return Ok(None);
         }
         self.next_generation = Generation(rand::random());
@@ -219,16 +220,16 @@ impl Claimant {
     /// Resumes the generation that the backup mark `seen` names, from its last uploaded position.
     fn resume(&mut self, seen: BackupMark) -> Result<Option<WriterSession>> {
         let writer = self.writer.clone();
-        let history = Generation(seen.history);
+        let generation = Generation(seen.generation);
         // An earlier proposal to start this generation may have committed despite an error, so its
         // ID must not be reused.
-        if self.next_generation == history {
+        if self.next_generation == generation {
             self.next_generation = Generation(rand::random());
         }
         // Read the markers before proposing the claim. Once the claim is applied, this member has
         // applied every entry that its own cluster's markers refer to.
         let encoding = &writer.encoding;
-        let markers = self.read_markers(history, encoding)?;
+        let markers = self.read_markers(generation, encoding)?;
         // The original cluster may still be writing the generation.
         if writer.is_copy_of(&markers.intact) {
             return self.start_generation(seen);
@@ -246,7 +247,8 @@ impl Claimant {
         let reach = end.snapshots.first().map(|_| end.position);
         let mounted_address = mounted_address(&*writer.destination);
         let claim = |mark: BackupMark| {
-            let is_own = mark.member == writer.source.member_id() && mark.history == history.0;
+            let is_own =
+                mark.member == writer.source.member_id() && mark.generation == generation.0;
             // Cap the mark's saved position at what this destination really contains.
             let saved = mark.saved.map(Position::from).min(reach).map(Into::into);
             (is_own || mark == seen).then_some(BackupMark { saved, mounted_address, ..mark })
@@ -258,23 +260,25 @@ impl Claimant {
             || markers.intact.iter().any(|end| writer.is_foreign_position(end.position))
         {
             let text = "Two clusters have continued this history. Each now has a new one.\n";
-            writer.put(&history.marker_path(FORK_MARKER), &mut once(Ok(text.into())))?;
-            tracing::warn!(%history,
+            writer.put(&generation.marker_path(FORK_MARKER), &mut once(Ok(text.into())))?;
+            tracing::warn!(history = %generation,
                 "a copy of this cluster has written to its backup; starting a new generation");
             let mut session = self.start_generation(seen)?;
-            session.iter_mut().for_each(|session| session.end_marker.forked_from = Some(history.0));
+            session
+                .iter_mut()
+                .for_each(|session| session.end_marker.forked_from = Some(generation.0));
             return Ok(session);
         }
         if reach.is_none() && seen.saved.is_some() {
             writer.state().counts.failures += 1;
-            tracing::warn!(%history,
+            tracing::warn!(history = %generation,
                 "this member sees no files of the backup; beginning with a new snapshot");
             // Record a loss only if this member has seen the files before. With a local directory
             // on each machine, it may never have had them.
             end.emptied_at =
-                seen.saved.filter(|_| self.has_seen_files(history)).map(Position::from);
+                seen.saved.filter(|_| self.has_seen_files(generation)).map(Position::from);
         }
-        let mut session = WriterSession::new(history, end, markers.file_names);
+        let mut session = WriterSession::new(generation, end, markers.file_names);
         // A mark without a saved position means that the previous writer detected lost files.
         session.is_broken = reach.is_some() && seen.saved.is_none();
         Ok(Some(session))
@@ -286,7 +290,7 @@ fn predecessor<'a>(others: &'a [Catalog], links: &[EarlierGeneration]) -> Option
     let is_related = |other: &&Catalog| {
         links
             .iter()
-            .any(|it| it.history == other.generation.0 && it.relation != Relation::Unrelated)
+            .any(|it| it.generation == other.generation.0 && it.relation != Relation::Unrelated)
     };
     let progress =
         |other: &&Catalog| other.newest_position().map(|newest| (newest.revision, newest.index));

@@ -25,7 +25,7 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
     let source = &writer.source;
     let Some(own) = source.position().filter(|own| !is_saved(writer, *own)) else { return Ok(()) };
     let mark = source.mark().filter(|mark| !mark.is_ended).context("no generation has started")?;
-    let generation = Generation(mark.history);
+    let generation = Generation(mark.generation);
     if check_compatibility(Some(mark), &writer.encoding) != Compatibility::Continue {
         return Err(claimant.encoding_mismatch(generation, mark_layers(mark)));
     }
@@ -97,7 +97,7 @@ fn has_successor(writer: &Writer, own: Generation, end: Position) -> Result<bool
     // Ignore read errors, because another cluster's directory may belong to another user.
     let markers =
         others.flat_map(|it| EndMarkers::read(&*writer.destination, it).unwrap_or_default().intact);
-    let mut links = markers.flat_map(|it| it.earlier).filter(|link| link.history == own.0);
+    let mut links = markers.flat_map(|it| it.earlier).filter(|link| link.generation == own.0);
     Ok(links.any(|link| match link.relation {
         Relation::Continued => true,
         // A rehearsal does not replace a generation that has grown since.

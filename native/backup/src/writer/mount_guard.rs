@@ -38,7 +38,8 @@ fn lacks_writers_mount(destination: &dyn Destination, mark: BackupMark) -> Resul
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct KnownLocation {
-    history: u64,
+    #[serde(rename = "history")]
+    generation: u64,
     address: String,
     root: RootIdentity,
 }
@@ -63,7 +64,9 @@ impl MountGuard {
         generation: Generation,
     ) -> bool {
         let address = destination.to_string();
-        self.location.as_ref().is_some_and(|it| it.history == generation.0 && it.address == address)
+        self.location
+            .as_ref()
+            .is_some_and(|it| it.generation == generation.0 && it.address == address)
     }
 
     /// Runs `find`, which reports whether the destination has files of `generation`. Fails if there
@@ -84,7 +87,7 @@ impl MountGuard {
         let is_steady = root == destination.root();
         if has_files && is_steady {
             self.persist_location(KnownLocation {
-                history: generation.0,
+                generation: generation.0,
                 address: destination.to_string(),
                 root,
             });

@@ -116,7 +116,7 @@ impl OtherGenerations {
             own_marker
                 .earlier
                 .iter()
-                .any(|it| it.history == id && it.relation == Relation::Continued)
+                .any(|it| it.generation == id && it.relation == Relation::Continued)
         };
         for other in listed {
             let mut is_forked = false;
@@ -134,11 +134,11 @@ impl OtherGenerations {
                 Some(known) => known.first_index,
                 None => index.filter(|_| !self.has_checked),
             };
-            let own_link = own_marker.earlier.iter().find(|link| link.history == other.0);
+            let own_link = own_marker.earlier.iter().find(|link| link.generation == other.0);
             let is_unrelated = own_link.is_some_and(|link| link.relation == Relation::Unrelated);
             let links = end.iter().flatten().flat_map(|end| &end.earlier);
             let continued = links.filter(|link| link.relation != Relation::Unrelated);
-            let predecessors = continued.map(|link| link.history).collect();
+            let predecessors = continued.map(|link| link.generation).collect();
             let has_snapshots = || writer.destination.list(&format!("{other}/snapshot"));
             let verdict = match end {
                 // A forked predecessor is reported separately, and only while the current
@@ -209,8 +209,8 @@ fn classify(
     GenerationPair { own, own_marker, other, other_marker }: GenerationPair<'_>,
     is_idle: bool,
 ) -> Verdict {
-    let own_link = own_marker.earlier.iter().find(|link| link.history == other.0);
-    let other_link = other_marker.earlier.iter().find(|link| link.history == own.0);
+    let own_link = own_marker.earlier.iter().find(|link| link.generation == other.0);
+    let other_link = other_marker.earlier.iter().find(|link| link.generation == own.0);
     let has_grown = own_link.is_none_or(|link| other_marker.position.index > link.index);
     let is_rival = match (own_link.map(|it| it.relation), other_link.map(|it| it.relation)) {
         (Some(Relation::Unrelated), _) if !has_grown => return Verdict::Orphan,

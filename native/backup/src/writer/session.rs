@@ -203,10 +203,15 @@ impl WriterSession {
         let stored = StoredMarker { name: own.name.clone(), marker: self.end_marker.clone() };
         match self.stored_marker.replace(stored) {
             None => {
-                let history = self.generation.to_string();
+                let generation = self.generation.to_string();
                 let destination = writer.destination.to_string();
                 let files = self.end_marker.encoding.layers().to_string();
-                tracing::info!(history, destination, files, "this member writes the backup");
+                tracing::info!(
+                    history = generation,
+                    destination,
+                    files,
+                    "this member writes the backup"
+                );
             }
             Some(former) if former.name != own.name => {
                 self.other_markers.push(former.name);

@@ -68,7 +68,7 @@ impl Uploader {
             return;
         }
         let mark = writer.source.mark().unwrap_or_default();
-        let generation = Generation(mark.history);
+        let generation = Generation(mark.generation);
         if !writer.is_writer()
             || self.session.as_ref().is_some_and(|it| it.generation != generation)
         {

@@ -155,7 +155,7 @@ const CLUSTER_TOKEN: Flag = Flag::new(
 );
 const NAME: Flag =
     Flag::new("name", FlagKind::Text, "default", "Human-readable name for this member");
-const HISTORY_FLAG: Flag =
+const GENERATION_FLAG: Flag =
     Flag::text("history", "Backup generation to use, as shown by `backup list`");
 
 const IDENTITY_FLAG: Flag = Flag::text("identity", "Private key file for an encrypted backup");
@@ -168,7 +168,7 @@ const BACKUP: Command = Command {
             name: "list",
             arguments: "<directory or s3://bucket/prefix>",
             short: "Lists the points in time that can be restored",
-            flags: &[HISTORY_FLAG],
+            flags: &[GENERATION_FLAG],
             run: Some(backup::list),
             ..COMMAND_DEFAULTS
         },
@@ -179,7 +179,7 @@ const BACKUP: Command = Command {
             flags: &[
                 BUMP_REVISION,
                 Flag::text("data-dir", "Write a data directory to this path"),
-                HISTORY_FLAG,
+                GENERATION_FLAG,
                 IDENTITY_FLAG,
                 Flag::new("index", FlagKind::Uint64, "0", "Restore up to this log index"),
                 PEER_URLS,
@@ -200,7 +200,7 @@ const BACKUP: Command = Command {
             name: "verify",
             arguments: "<directory or s3://bucket/prefix>",
             short: "Test-restores all files in $TMPDIR and compares hashes",
-            flags: &[HISTORY_FLAG, IDENTITY_FLAG],
+            flags: &[GENERATION_FLAG, IDENTITY_FLAG],
             run: Some(backup::verify),
             ..COMMAND_DEFAULTS
         },

@@ -158,11 +158,11 @@ impl fmt::Display for MemberReport {
             false => "",
         };
         row("applied index:", format!("{}{in_log}", self.applied_index))?;
-        let left_out = match self.uncommitted_entries {
+        let skipped = match self.uncommitted_entries {
             0 => "",
             _ => " (not known to be committed, and not counted below; they may be acknowledged)",
         };
-        row("further entries:", format!("{}{left_out}", self.uncommitted_entries))?;
+        row("further entries:", format!("{}{skipped}", self.uncommitted_entries))?;
         let pending = match self.is_recovery_pending {
             true => " (recovered; no leader has raised it yet)",
             false => "",

@@ -218,7 +218,7 @@ impl World {
 
     pub(super) fn backup_end(&self) -> Option<BackupEnd> {
         let cluster = self.backup_writer?;
-        let found = FoundBackup { history: cluster as u64, index: 1 };
+        let found = FoundBackup { generation: cluster as u64, index: 1 };
         Some(BackupEnd { found, cluster_id: self.clusters[cluster].table.cluster_id })
     }
 

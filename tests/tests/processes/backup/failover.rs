@@ -41,7 +41,7 @@ pub(super) struct DestinationHang(PathBuf);
 
 impl DestinationHang {
     pub(super) fn new(backup: &Backup) -> Result<DestinationHang> {
-        let generation = fs::read_dir(backup.files_dir())?.next().context("a history")??.path();
+        let generation = fs::read_dir(backup.files_dir())?.next().context("a generation")??.path();
         let pipe = generation.join("end/0000000000000000");
         mkfifoat(CWD, &pipe, Mode::RWXU)?;
         Ok(DestinationHang(pipe))

@@ -269,8 +269,8 @@ impl Conductor {
         if matches!(outcome, ReplayOutcome::Same | ReplayOutcome::ProbablySame) {
             self.unreproduced = None;
         }
-        let divergence = ReplayDivergence { outcome, left_out: replay.skipped_actions };
-        self.respond(replay.request, Ok(LabResponse::OtherCourse(divergence)));
+        let divergence = ReplayDivergence { outcome, skipped_actions: replay.skipped_actions };
+        self.respond(replay.request, Ok(LabResponse::Diverged(divergence)));
     }
 }
 

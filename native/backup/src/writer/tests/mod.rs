@@ -39,7 +39,7 @@ fn start(size: usize, options: Options) -> (Cluster, Vec<MemoryDestination>) {
 }
 
 fn catalog(cluster: &Cluster, destination: &dyn Destination) -> Catalog {
-    Catalog::read(destination, Generation(cluster.mark().history)).unwrap()
+    Catalog::read(destination, Generation(cluster.mark().generation)).unwrap()
 }
 
 /// Asserts that the backup can be restored at least up to the position that the members report as

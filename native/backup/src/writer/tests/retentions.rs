@@ -38,7 +38,7 @@ fn the_longest_retention_wins_until_all_members_have_a_shorter_one() {
         );
         end_backup(&cluster);
         cluster.write_for(5);
-        assert!(oldest_snapshot_survives(&mut cluster, &link), "the next history inherits it");
+        assert!(oldest_snapshot_survives(&mut cluster, &link), "the next generation inherits it");
         cluster.members[2].options = SHORT_RETENTION;
         cluster.start(2);
         assert!(!oldest_snapshot_survives(&mut cluster, &link));

@@ -44,7 +44,7 @@ fn copy_cluster(original: &Cluster, link: &MemoryDestination) -> Cluster {
 }
 
 fn generation_name(cluster: &Cluster) -> String {
-    Generation(cluster.mark().history).to_string()
+    Generation(cluster.mark().generation).to_string()
 }
 
 fn has_no_warnings(cluster: &Cluster) -> bool {
@@ -59,7 +59,7 @@ fn restarted_cluster_warns_until_rival_generation_is_removed() {
     let mut other = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
     other.write_for(20);
     assert_eq!(other.status(0).0.rivals, [""; 0]);
-    let generation = Generation(other.mark().history);
+    let generation = Generation(other.mark().generation);
     former.start(0);
     former.write_for(20);
     assert_eq!(former.status(0).0.rivals, [generation.to_string()]);
@@ -67,7 +67,7 @@ fn restarted_cluster_warns_until_rival_generation_is_removed() {
     former.kill(0);
     other.start(0);
     other.write_for(20);
-    assert_eq!(other.status(0).0.rivals, [Generation(former.mark().history).to_string()]);
+    assert_eq!(other.status(0).0.rivals, [Generation(former.mark().generation).to_string()]);
 
     former.start(0);
     for (name, _) in links[0].list(&format!("{generation}/end")).unwrap() {
@@ -236,7 +236,7 @@ fn earlier_generation_is_reported_after_successor_is_removed() {
     empty.write_for(20);
     assert_eq!(empty.status(0).0.orphans, [generation_name(&successor)]);
 
-    let generation = Generation(successor.mark().history);
+    let generation = Generation(successor.mark().generation);
     for dir in ["end", "snapshot", "log"] {
         for (file, _) in links[0].list(&format!("{generation}/{dir}")).unwrap() {
             links[0].remove(&format!("{generation}/{dir}/{file}")).unwrap();

@@ -82,7 +82,7 @@ fn a_former_writer_does_not_extend_a_generation_that_was_replaced() {
 #[test]
 fn writer_detects_final_flush_of_a_cluster_copy() {
     let (mut original, _) = start(2, OPTIONS);
-    let (generation, shared) = (original.mark().history, original.shared().clone());
+    let (generation, shared) = (original.mark().generation, original.shared().clone());
     original.shared().command_id_offset = 1 << 40;
     original.shared().write();
     original.stop(1).unwrap();

@@ -148,12 +148,12 @@ impl LatestBackup {
     }
 
     fn catalog(&self) -> &Catalog {
-        self.0.selected().next().expect("one history is selected")
+        self.0.selected().next().expect("one generation is selected")
     }
 
     pub fn end_position(&self) -> FoundBackup {
         let index = self.catalog().newest_position().map_or(0, |newest| newest.index);
-        FoundBackup { history: self.catalog().generation.0, index }
+        FoundBackup { generation: self.catalog().generation.0, index }
     }
 
     /// The ID of the cluster that wrote the generation; 0 if its end marker is lost.
@@ -173,8 +173,8 @@ impl LatestBackup {
         self.0.identity = load_decryption_key(self.catalog(), identity)?;
         check_latest_is_restorable(self.catalog())?;
         let catalog = self.0.choose_generation(RestoreTarget::Latest)?;
-        let history = catalog.generation;
-        tracing::info!(%history, "all members are empty; reading the backup");
+        let generation = catalog.generation;
+        tracing::info!(history = %generation, "all members are empty; reading the backup");
         let scratch = create_staging_dir(dir)?;
         let RestoredBackup { replay, position, members, temp_dir, .. } =
             Restorer::new(&self.0, catalog, cluster, &scratch).restore(RestoreTarget::Latest)?;
@@ -182,7 +182,7 @@ impl LatestBackup {
         replay.finish(token, Some(self.0.recovery_mark(catalog, None)), term)?.close()?;
         let members = members.started_members();
         let state = StagedState { dir: dir.clone(), temp_dir };
-        Ok(StagedRestore { state, generation: history, position, members })
+        Ok(StagedRestore { state, generation, position, members })
     }
 }
 
@@ -202,7 +202,7 @@ impl StagedRestore {
 
     /// The generation and the last log index of the backup when it was read.
     pub fn end_position(&self) -> FoundBackup {
-        FoundBackup { history: self.generation.0, index: self.position.index }
+        FoundBackup { generation: self.generation.0, index: self.position.index }
     }
 
     pub fn commit(self) -> io::Result<()> {

@@ -54,13 +54,13 @@ impl<W: Write> DiffReport<W> {
                 "uncommitted_entries": uncommitted,
             }));
         }
-        let left_out = match uncommitted {
+        let skipped = match uncommitted {
             0 => String::new(),
             count => format!("; entries left out as not known to be committed: {count}"),
         };
         let path = quote(path.as_bytes());
         self.write_line(format!(
-            "{side}: {path} ({kind}), revision {revision}, keys {keys}{left_out}"
+            "{side}: {path} ({kind}), revision {revision}, keys {keys}{skipped}"
         ))
     }
 

@@ -68,7 +68,7 @@ pub(super) fn translate(
     Ok(Some(Command {
         id: 0,
         request: Some(request),
-        asker: Some(requester),
+        requester: Some(requester),
         ..Command::default()
     }))
 }

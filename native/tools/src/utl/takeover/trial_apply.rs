@@ -40,7 +40,7 @@ pub(super) fn run(
     }
     let backend = Arc::new(Backend::open(
         disk,
-        BackendOptions { trusts_disk: true, ..BackendOptions::default() },
+        BackendOptions { disk_detects_corruption: true, ..BackendOptions::default() },
     )?);
     let members = Arc::new(Members::open(backend.clone())?);
     let state =
@@ -85,7 +85,7 @@ fn apply_as_etcd(
     index: u64,
     entry: &mut Option<Command>,
 ) -> Result<(), Rejection> {
-    let Some(Command { request: Some(request), asker: requester, .. }) = entry.take() else {
+    let Some(Command { request: Some(request), requester, .. }) = entry.take() else {
         return Ok(());
     };
     let who = Identity::from_requester(requester);
@@ -104,8 +104,12 @@ fn apply_as_etcd(
         request => permit.check_command(request),
     };
     let internal = Some(Requester { internal: true, ..Requester::default() });
-    let command =
-        Command { id: 0, request: Some(request.clone()), asker: internal, ..Command::default() };
+    let command = Command {
+        id: 0,
+        request: Some(request.clone()),
+        requester: internal,
+        ..Command::default()
+    };
     let outcome = if permitted.is_ok() {
         state.apply_unawaited(index, command.clone())?
     } else {

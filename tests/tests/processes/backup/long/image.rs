@@ -121,7 +121,7 @@ fn back_up_and_restore() -> Result<()> {
     let _restored = image.serve("--data-dir=/tmp/restored")?;
     assert!(contents()? == expected && expected.as_array().is_some_and(|all| all.len() == 19));
 
-    let dir = format!("{}/log", first["history"].as_str().context("a history")?);
+    let dir = format!("{}/log", first["history"].as_str().context("a generation")?);
     let url = format!("http://127.0.0.1:8888/buckets/backups/{dir}/");
     let listed = run(Command::new("curl").args(["-sSf", "-H", "Accept: application/json", &url]))?;
     let listed: Value = serde_json::from_str(&listed)?;
