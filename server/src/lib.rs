@@ -1,6 +1,7 @@
 //! The native host: runs one node with gRPC and HTTP over TCP, and with files on disk.
 //!
-//! [`embed`] runs members inside another program.
+//! [`embed`] runs members inside another program, and is the only stable API. The other public
+//! modules are for the `coracle` program (`cli`) and its supervisor (`faults`).
 //!
 //! The modules form layers. Each imports only from the rows below its own, which
 //! `xtask/tests/source/layers.rs` checks. To call a higher layer, a module takes a trait or a
@@ -8,13 +9,11 @@
 //!
 //! | modules | job |
 //! |---|---|
-//! | `commands` | the subcommands that run no server |
-//! | [`demo`], [`testing`] | `coracle demo`; `coracle test` and `coracle fault` |
-//! | [`embed`], `local_cluster`, [`proxy`] | in-process members; child processes; proxies |
+//! | [`embed`], [`proxy`] | members inside another program; the gRPC proxy |
 //! | [`server`] | starts and stops everything |
 //! | `http` | the JSON gateway, health checks and metrics |
 //! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
-//! | [`supervised`] | a member's link to `local_cluster`, which can intercept its calls |
+//! | [`supervised`] | a member's link to its supervisor (`faults`), which can intercept its calls |
 //! | `front` | the client transport: reads calls from sockets, and passes them to a handler |
 //! | `activity`, `audit` | the activity history and client statistics; the audit log |
 //! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
@@ -24,34 +23,30 @@
 //! Request handling logic is implemented in the `core` crate.
 
 pub mod config;
-pub mod demo;
 pub mod embed;
 pub mod proxy;
 pub mod server;
 pub mod supervised;
-pub mod testing;
+
+#[doc(hidden)]
+pub mod console;
+#[doc(hidden)]
+pub mod front;
+#[doc(hidden)]
+pub mod platform;
+#[doc(hidden)]
+pub mod security;
+#[doc(hidden)]
+pub mod system;
 
 mod activity;
 mod audit;
 mod backup;
 mod callers;
-mod commands;
-mod console;
 mod discovery;
-mod front;
 mod http;
 mod join_policy;
-mod local_cluster;
-mod platform;
 mod proto;
 mod rpc;
 mod scheduling;
 mod secrets;
-mod security;
-mod system;
-
-pub use self::commands::{links, outline, restore, suggestion};
-pub use self::server::start_failure;
-#[doc(hidden)]
-pub use self::system::allocator::StaggeredAllocator;
-pub use self::system::{descriptors, sd_notify};

@@ -296,7 +296,7 @@ fn build_with_optional_pgo(
 fn build(target: &str, page: Option<&Path>, flags: &[String]) -> Result<PathBuf> {
     let triple = format!("{ARCH}-{target}");
     let mut command = cargo();
-    command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", &triple]);
+    command.args(["build", "--profile=dist", "-p", "coracle-cli", "--target", &triple]);
     // Use a separate target directory. Otherwise Cargo would put this profile's build scripts in
     // `target/dist`, where `stage_files` deletes them.
     let builds = paths::target().join("static");
@@ -375,7 +375,7 @@ fn notices(target: &str, dist: &Path) -> Result<PathBuf> {
 
 /// The crates in the binary for `triple`, each with its target. The binary embeds the site.
 fn binary_crates(triple: &str) -> Vec<(&str, &str)> {
-    let mut crates = vec![("coracle-server", triple)];
+    let mut crates = vec![("coracle-cli", triple)];
     crates.extend_from_slice(&SITE_CRATES);
     crates
 }

@@ -32,7 +32,7 @@ pub(crate) fn pack_for_tests(binary: &Path) -> Result<PathBuf> {
     let stripped = directory.join("coracle");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
     let target = format!("{ARCH}-unknown-linux-musl");
-    let licenses = license_expression::of_crates(&[("coracle-server", target.as_str())])?;
+    let licenses = license_expression::of_crates(&[("coracle-cli", target.as_str())])?;
     pack(&stripped, &[], &licenses, &directory)
 }
 

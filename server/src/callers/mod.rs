@@ -57,7 +57,7 @@ const MAX_NAME_BYTES: usize = 64;
 
 /// The registry of a member's callers. Lock order: a connection's lock, then `accounts`, then an
 /// account's lock.
-pub(crate) struct Callers {
+pub struct Callers {
     member: OnceLock<Weak<Node>>,
     file: Option<Arc<LimitsFile>>,
     connections: Mutex<BTreeMap<u64, Weak<ClientConnection>>>,

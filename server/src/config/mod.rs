@@ -50,7 +50,7 @@ pub use self::settings::{Config, TracingConfig, Warning};
 pub(crate) use self::tls_rules::plain_endpoint;
 
 /// The environment variable with which `coracle demo` and `coracle test` start their members.
-pub(crate) const SUPERVISION_VARIABLE: &str = "CORACLE_SUPERVISED";
+pub const SUPERVISION_VARIABLE: &str = "CORACLE_SUPERVISED";
 
 /// The action that the command line requests.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub fn usage() -> &'static str {
 
 /// Whether the flag `name` of `serve` takes the next argument as its value; `None` if there is no
 /// such flag.
-pub(crate) fn takes_value(name: &str) -> Option<bool> {
+pub fn takes_value(name: &str) -> Option<bool> {
     flags::find(name).map(|flag| !flag.is_bool()).or((name == "config-file").then_some(true))
 }
 

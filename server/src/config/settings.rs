@@ -76,7 +76,7 @@ pub struct Config {
 impl Config {
     /// The source address for connections to peers, if the gate `SetMemberLocalAddr` is enabled:
     /// the first routable IP address among this member's peer URLs.
-    pub(crate) fn local_address(&self) -> Option<IpAddr> {
+    pub fn local_address(&self) -> Option<IpAddr> {
         if !self.gates.is_enabled("SetMemberLocalAddr") {
             return None;
         }

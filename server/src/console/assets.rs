@@ -12,22 +12,22 @@ use http::{HeaderValue, Method, Response, StatusCode, request};
 /// The path and the content of each file that `build.rs` has embedded.
 const EMBEDDED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
 /// The environment variable that names a directory to serve instead of the embedded files.
-pub(crate) const DIR_ENV_VAR: &str = "CORACLE_PAGE_DIR";
+pub const DIR_ENV_VAR: &str = "CORACLE_PAGE_DIR";
 const INDEX: &str = "/index.html";
 
 /// The message that explains how to get the web UI, for a binary built without it.
-pub(crate) const MISSING_UI_MESSAGE: &str = "This binary was built without the web UI. `cargo \
+pub const MISSING_UI_MESSAGE: &str = "This binary was built without the web UI. `cargo \
                                   xtask install` and the packages of `cargo xtask dist` include \
                                   it. Or run `cargo xtask www` in Coracle's source, and set \
                                   CORACLE_PAGE_DIR to its www/dist directory.";
 
 /// The site's files, each with its checksum, keyed by a path that starts with a slash.
-pub(crate) struct WebAssets(HashMap<String, (Bytes, u32)>);
+pub struct WebAssets(HashMap<String, (Bytes, u32)>);
 
 impl WebAssets {
     /// Loads the files from `CORACLE_PAGE_DIR` if it is set, and otherwise the embedded ones, of
     /// which there may be none.
-    pub(crate) fn load() -> io::Result<WebAssets> {
+    pub fn load() -> io::Result<WebAssets> {
         let mut assets = WebAssets(HashMap::new());
         match env::var_os(DIR_ENV_VAR).filter(|dir| !dir.is_empty()) {
             None => {
@@ -65,11 +65,11 @@ impl WebAssets {
         self.0.insert(path.to_owned(), (file, checksum));
     }
 
-    pub(crate) fn has_index_page(&self) -> bool {
+    pub fn has_index_page(&self) -> bool {
         self.0.contains_key(INDEX)
     }
 
-    pub(crate) fn file(&self, path: &str) -> Option<Bytes> {
+    pub fn file(&self, path: &str) -> Option<Bytes> {
         self.0.get(path).map(|(file, _)| file.clone())
     }
 

@@ -6,7 +6,7 @@
 
 mod accounts;
 mod activity;
-pub(crate) mod assets;
+pub mod assets;
 mod bulk;
 mod callers;
 mod cluster;
@@ -18,7 +18,7 @@ mod past_changes;
 mod preview;
 mod recovery;
 mod rights;
-pub(crate) mod site;
+pub mod site;
 mod undo;
 
 use std::sync::Arc;

@@ -43,22 +43,22 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
 ];
 
 /// A request to one of the routes.
-pub(crate) struct RouteCall {
-    pub(crate) name: String,
-    pub(crate) head: request::Parts,
-    pub(crate) body: Bytes,
+pub struct RouteCall {
+    pub name: String,
+    pub head: request::Parts,
+    pub body: Bytes,
 }
 
 /// The prefix of error messages that may quote the request.
 pub(super) const INVALID_REQUEST: &str = "invalid request";
 
 impl RouteCall {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.head.headers.get(name)?.to_str().ok()
     }
 
     /// Decodes the request, passes it to `work`, and encodes the result.
-    pub(crate) async fn run<R: Route, F: Future<Output = Result<R::Response, RouteError>>>(
+    pub async fn run<R: Route, F: Future<Output = Result<R::Response, RouteError>>>(
         &self,
         work: impl FnOnce(R) -> F,
     ) -> Result<Bytes, RouteError> {
@@ -74,10 +74,10 @@ impl RouteCall {
 
 /// The error of a route.
 #[derive(Debug)]
-pub(crate) struct RouteError(pub(crate) ErrorResponse);
+pub struct RouteError(pub ErrorResponse);
 
 impl RouteError {
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> RouteError {
+    pub fn new(code: Code, message: impl Into<String>) -> RouteError {
         RouteError(ErrorResponse { code: code as u32, message: message.into(), needs_login: false })
     }
 }
@@ -93,13 +93,13 @@ impl From<Error> for RouteError {
     }
 }
 
-pub(crate) fn json(message: &impl Serialize) -> Bytes {
+pub fn json(message: &impl Serialize) -> Bytes {
     // Cannot fail, because the messages contain no maps, whose keys might not serialize.
     serde_json::to_vec(message).unwrap_or_default().into()
 }
 
 /// Serves the static files, and dispatches API requests to their routes.
-pub(crate) struct Site {
+pub struct Site {
     assets: WebAssets,
     hosts: KnownHosts,
     max_body_bytes: usize,
@@ -108,13 +108,13 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub(crate) fn new(assets: WebAssets, hosts: KnownHosts, max_body_bytes: usize) -> Site {
+    pub fn new(assets: WebAssets, hosts: KnownHosts, max_body_bytes: usize) -> Site {
         let (request_permits, unsent_bytes) =
             (Semaphore::new(MAX_CONCURRENT_REQUESTS), Semaphore::new(MAX_UNSENT_BYTES).into());
         Site { assets, hosts, max_body_bytes, request_permits, unsent_bytes }
     }
 
-    pub(crate) async fn respond<F: Future<Output = Result<Bytes, RouteError>>>(
+    pub async fn respond<F: Future<Output = Result<Bytes, RouteError>>>(
         &self,
         request: Request<RequestBody>,
         route: impl FnOnce(RouteCall) -> F,

@@ -18,12 +18,12 @@ use super::limits;
 use super::stream::{RequestStream, ResponseStream};
 
 /// A request body. An error means that the client stopped sending partway through.
-pub(crate) type RequestBody = UnsyncBoxBody<Bytes, BodyInterrupted>;
+pub type RequestBody = UnsyncBoxBody<Bytes, BodyInterrupted>;
 /// A response's body. After an error, the client sees that the body is incomplete.
 pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, BodyInterrupted>;
 
 /// The response to a plain HTTP request, with an optional protocol upgrade.
-pub(crate) struct HttpReply {
+pub struct HttpReply {
     pub(crate) response: http::Response<ResponseBody>,
     /// Runs the new protocol, if the response announces an upgrade.
     pub(crate) upgrade_handler: Option<UpgradeHandler>,
@@ -41,10 +41,10 @@ impl From<http::Response<ResponseBody>> for HttpReply {
 /// The sender stopped in the middle of a body.
 #[derive(Debug, thiserror::Error)]
 #[error("the request body was interrupted: {0}")]
-pub(crate) struct BodyInterrupted(pub(crate) String);
+pub struct BodyInterrupted(pub(crate) String);
 
 /// A body that is already fully in memory.
-pub(crate) fn full(bytes: impl Into<Bytes>) -> ResponseBody {
+pub fn full(bytes: impl Into<Bytes>) -> ResponseBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
 

@@ -51,13 +51,13 @@ const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 
 /// The gRPC code and message of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Status {
+pub struct Status {
     pub(crate) code: Code,
     pub(crate) message: String,
 }
 
 impl Status {
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> Status {
+    pub fn new(code: Code, message: impl Into<String>) -> Status {
         Status { code, message: message.into() }
     }
 }
@@ -69,7 +69,7 @@ impl From<Error> for Status {
 }
 
 /// An incoming gRPC call that has not been responded to yet.
-pub(crate) struct Call {
+pub struct Call {
     metadata: Metadata,
     messages: MessageReader,
     responder: Responder,

@@ -12,8 +12,8 @@
 //!
 //! Invariant: no client input can terminate an accept loop or a thread.
 
-pub(crate) mod body;
-pub(crate) mod call;
+pub mod body;
+pub mod call;
 pub(crate) mod call_audit;
 mod chunked_buffer;
 mod connection_slots;
@@ -68,7 +68,7 @@ use crate::security::browsers::{BrowserPolicy, BrowserRejection};
 use crate::system::socket::{Socket, log_handshake_failure};
 
 /// Handles the gRPC calls and HTTP requests that the front receives.
-pub(crate) trait Handler: Send + Sync + 'static {
+pub trait Handler: Send + Sync + 'static {
     /// Returns the future that serves a gRPC call, or returns the call with an error status if
     /// there is no handler for it.
     #[allow(clippy::result_large_err)] // The large `Err` is returned once, not propagated.
@@ -98,19 +98,19 @@ pub(crate) trait Handler: Send + Sync + 'static {
 
 /// The settings for the connections of one listener.
 #[derive(Clone, Debug)]
-pub(crate) struct ListenerSettings {
+pub struct ListenerSettings {
     /// Performs TLS handshakes.
-    pub(crate) tls: Option<Arc<Acceptor>>,
+    pub tls: Option<Arc<Acceptor>>,
     /// Whether connections without TLS are accepted.
-    pub(crate) allows_plaintext: bool,
+    pub allows_plaintext: bool,
     /// Whether gRPC is served.
-    pub(crate) grpc: bool,
+    pub grpc: bool,
     /// Which plain HTTP endpoints are served.
-    pub(crate) http: HttpEndpoints,
+    pub http: HttpEndpoints,
     /// Maximum size of a client's message, in bytes.
-    pub(crate) max_message_bytes: usize,
-    pub(crate) max_concurrent_streams: u32,
-    pub(crate) keepalive: KeepaliveConfig,
+    pub max_message_bytes: usize,
+    pub max_concurrent_streams: u32,
+    pub keepalive: KeepaliveConfig,
 }
 
 impl ListenerSettings {
@@ -121,7 +121,7 @@ impl ListenerSettings {
 
 /// The set of plain HTTP endpoints that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HttpEndpoints {
+pub enum HttpEndpoints {
     /// All client endpoints: the JSON gateway, health, version and metrics.
     Client,
     /// Health and metrics (`--listen-metrics-urls`).
@@ -133,7 +133,7 @@ pub(crate) enum HttpEndpoints {
 }
 
 /// A handle to the running front threads, which exit when it is dropped.
-pub(crate) struct Front {
+pub struct Front {
     threads: Vec<JoinHandle<()>>,
     shutdown_guard: DropGuard,
     draining: CancellationToken,
@@ -150,7 +150,7 @@ struct ShutdownSignals {
 
 impl Front {
     /// Serves `listeners` on `threads` threads.
-    pub(crate) fn start<H: Handler>(
+    pub fn start<H: Handler>(
         listeners: Vec<(Listener, ListenerSettings)>,
         threads: usize,
         handler: &Arc<H>,
@@ -193,7 +193,7 @@ impl Front {
     }
 
     /// Stops accepting, gives in-flight calls a short grace period, and closes all connections.
-    pub(crate) fn shutdown(self) {
+    pub fn shutdown(self) {
         drop(self.shutdown_guard);
         for thread in self.threads {
             // If the thread panicked, that was logged already.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use coracle_core::node::Node;
 
-use crate::system::allocator::PurgePolicy;
+use crate::system::allocator;
 
 /// An applied entry and its revision stay in memory for one to two of these intervals.
 const SHRINK_INTERVAL: Duration = Duration::from_millis(200);
@@ -16,7 +16,7 @@ const READ_CACHE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Shrinks the caches of `member` periodically, until `member` is dropped.
 pub(crate) async fn release_caches(member: Weak<Node>) {
-    let (mut applied, mut revision, mut purge_policy) = (0, 0, PurgePolicy::default());
+    let (mut applied, mut revision) = (0, 0);
     let (mut interval, mut period_began) = (IDLE_INTERVAL, Instant::now());
     loop {
         tokio::time::sleep(interval).await;
@@ -25,7 +25,7 @@ pub(crate) async fn release_caches(member: Weak<Node>) {
         member.evict_written_revisions(revision);
         let progress = member.progress();
         let entries = progress.applied.saturating_sub(applied);
-        purge_policy.update(entries);
+        allocator::report_applied(entries);
         interval = if entries == 0 { IDLE_INTERVAL } else { SHRINK_INTERVAL };
         (applied, revision) = (progress.applied, progress.revision);
         if period_began.elapsed() >= READ_CACHE_PERIOD {

@@ -14,10 +14,10 @@ use coracle_core::node::Node;
 use coracle_core::platform::{Disk, PasswordHasher, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
+pub use self::transport::{ACK_TIMEOUT, HandshakeThread, TcpTransport, read_hello};
 pub(crate) use self::transport::{
-    ACK_TIMEOUT, HandshakeThread, HeldKey, KeySource, PeerAuth, PeerAuthSettings, PeerListener,
-    RecentCallers, ReverseChannels, RootPasswordCheck, TcpTransport, TrafficCounters,
-    TransportIdentity, read_hello,
+    HeldKey, KeySource, PeerAuth, PeerAuthSettings, PeerListener, RecentCallers, ReverseChannels,
+    RootPasswordCheck, TrafficCounters, TransportIdentity,
 };
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;

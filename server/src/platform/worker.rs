@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coracle_core::platform::Worker;
 
-use crate::system::process::return_free_pages;
+use crate::system::allocator::return_free_pages;
 
 /// After being idle for this long, the thread returns its free memory to the operating system.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -35,7 +35,7 @@ const PROTECTIONS: [&str; 7] = [
     "namespace",
 ];
 
-pub(crate) static FLAGS: &[Flag] = &[
+pub static FLAGS: &[Flag] = &[
     Flag::new(
         "advertise-client-url",
         Text,

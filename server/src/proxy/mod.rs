@@ -3,7 +3,7 @@
 //! Messages stay encoded, unless `namespace` must change their keys. `streams` keeps watches and
 //! lease renewals open when the proxy switches to another member. There is no cache.
 
-pub(crate) mod flags;
+pub mod flags;
 mod http_endpoints;
 mod members;
 mod namespace;

@@ -34,7 +34,7 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::system::process::return_free_pages;
+use crate::system::allocator::return_free_pages;
 
 /// Deferred wake-ups are flushed after this many, so that the other thread can start working. This
 /// and [`MAX_DEFERRED_POLLS`] take effect only once [`MIN_FLUSH_INTERVAL`] has passed.

@@ -18,7 +18,7 @@ use crate::config::Config;
 
 /// The host names that browsers may use, in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownHosts(pub(crate) Vec<String>);
+pub struct KnownHosts(pub(crate) Vec<String>);
 
 impl KnownHosts {
     pub(crate) fn from_urls<'a>(urls: impl IntoIterator<Item = &'a String>) -> KnownHosts {
@@ -43,7 +43,7 @@ impl KnownHosts {
 
 /// The pages that may use a port: its own, and those of the origins in `--cors`.
 #[derive(Debug, Default)]
-pub(crate) struct BrowserPolicy {
+pub struct BrowserPolicy {
     hosts: KnownHosts,
     origins: Vec<String>,
     /// Whether `--cors` applies to the port, so that a rejection can recommend it.
@@ -52,9 +52,9 @@ pub(crate) struct BrowserPolicy {
 
 /// Why a browser's request is rejected.
 #[derive(Debug)]
-pub(crate) struct BrowserRejection {
+pub struct BrowserRejection {
     status: StatusCode,
-    pub(crate) message: String,
+    pub message: String,
 }
 
 impl BrowserRejection {
@@ -100,7 +100,7 @@ impl BrowserPolicy {
     }
 
     /// Fails if a browser sent the request for a page that may not use the port.
-    pub(crate) fn check(&self, head: &request::Parts) -> Result<(), BrowserRejection> {
+    pub fn check(&self, head: &request::Parts) -> Result<(), BrowserRejection> {
         if !is_from_browser(head) || self.allowed_origin(head).is_some() {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Sets up a member's TLS from its flags: which certificate serves which URLs.
 
-pub(crate) mod browsers;
+pub mod browsers;
 pub(crate) mod expiry;
 
 use std::path::Path;

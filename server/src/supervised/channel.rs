@@ -22,9 +22,9 @@ use tokio::sync::{mpsc, oneshot};
 
 /// An error of etcd's API.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RpcFailure {
-    pub(crate) code: u32,
-    pub(crate) message: String,
+pub struct RpcFailure {
+    pub code: u32,
+    pub message: String,
 }
 
 impl From<Error> for RpcFailure {
@@ -70,7 +70,7 @@ struct Frame {
     payload: Bytes,
 }
 
-pub(crate) enum ReplyBody {
+pub enum ReplyBody {
     Empty,
     Payload(Bytes),
     /// The reply is deferred: the sender should resubmit the message asynchronously, so that
@@ -81,7 +81,7 @@ pub(crate) enum ReplyBody {
 type ReplyResult = Result<ReplyBody, Error>;
 
 /// One end of the socket.
-pub(crate) struct Channel {
+pub struct Channel {
     /// The outgoing frames. The queue is bounded by its callers: each call and command waits for
     /// its reply, and the other end reads continuously unless it is frozen.
     outbox: mpsc::UnboundedSender<Frame>,
@@ -91,22 +91,22 @@ pub(crate) struct Channel {
 }
 
 /// The frames that [`Channel::run`] has to send.
-pub(crate) struct Outbox(mpsc::UnboundedReceiver<Frame>);
+pub struct Outbox(mpsc::UnboundedReceiver<Frame>);
 
 impl Channel {
-    pub(crate) fn new() -> (Arc<Channel>, Outbox) {
+    pub fn new() -> (Arc<Channel>, Outbox) {
         let (outbox, frames) = mpsc::unbounded_channel();
         let pending_replies = Mutex::new(Some(HashMap::new()));
         (Arc::new(Channel { outbox, pending_replies, next_id: AtomicU64::new(0) }), Outbox(frames))
     }
 
     /// Sends a message that needs no reply.
-    pub(crate) fn notify(&self, content: &impl Serialize, payload: Bytes) {
+    pub fn notify(&self, content: &impl Serialize, payload: Bytes) {
         self.send(&Header::Message { id: None, content }, payload);
     }
 
     /// Sends a message immediately, and returns a future for its reply.
-    pub(crate) fn request<T: Serialize>(
+    pub fn request<T: Serialize>(
         &self,
         content: &T,
         payload: Bytes,
@@ -130,7 +130,7 @@ impl Channel {
 
     /// Sends and receives until the socket closes. `handle` is called with the other end's
     /// messages, in order.
-    pub(crate) async fn run<T: DeserializeOwned>(
+    pub async fn run<T: DeserializeOwned>(
         self: &Arc<Self>,
         socket: std::os::unix::net::UnixStream,
         Outbox(mut frames): Outbox,
@@ -209,20 +209,20 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> 
 }
 
 /// A handle for replying to one message. Dropping it sends a reply without a payload.
-pub(crate) struct Reply {
+pub struct Reply {
     channel: Arc<Channel>,
     id: Option<u64>,
 }
 
 impl Reply {
-    pub(crate) fn send(mut self, result: Result<Bytes, Error>) {
+    pub fn send(mut self, result: Result<Bytes, Error>) {
         match result {
             Ok(payload) => self.finish(ReplyKind::Payload, payload),
             Err(error) => self.finish(ReplyKind::Failed(error.into()), Bytes::new()),
         }
     }
 
-    pub(crate) fn defer(mut self) {
+    pub fn defer(mut self) {
         self.finish(ReplyKind::Deferred, Bytes::new());
     }
 

@@ -5,7 +5,7 @@
 //! message of a client ([`intercept`]). No other process can reach the socket, and an ordinary
 //! member has none.
 
-pub(crate) mod channel;
+pub mod channel;
 pub(crate) mod intercept;
 
 use std::os::fd::AsFd;
@@ -31,14 +31,14 @@ use self::channel::{Channel, Reply, RpcFailure};
 use crate::config::SUPERVISION_VARIABLE;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SupervisionMode {
+pub enum SupervisionMode {
     Commands,
     /// The member also lets the supervisor intercept its clients' messages.
     Intercept,
 }
 
 impl SupervisionMode {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             SupervisionMode::Commands => "commands",
             SupervisionMode::Intercept => "intercept",
@@ -48,7 +48,7 @@ impl SupervisionMode {
 
 /// A command from the supervisor to a member.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Command {
+pub enum Command {
     /// Replies with a [`MemberStatus`] as JSON.
     Status,
     Campaign,
@@ -66,7 +66,7 @@ pub(crate) enum Command {
 
 /// A notification from a member to its supervisor. Call numbers are unique within the process.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Notice {
+pub enum Notice {
     /// The node is running, and accepts commands.
     Started,
     Serving,
@@ -102,16 +102,16 @@ pub(crate) enum Notice {
 
 /// A member's view of its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct MemberStatus {
-    pub(crate) id: u64,
-    pub(crate) leader: Option<u64>,
+pub struct MemberStatus {
+    pub id: u64,
+    pub leader: Option<u64>,
     /// Whether the member accepts calls that require a leader. It stays true for a short time after
     /// the leader is lost.
-    pub(crate) admits_calls: bool,
-    pub(crate) term: u64,
-    pub(crate) applied: u64,
-    pub(crate) compact_revision: i64,
-    pub(crate) voters: Vec<u64>,
+    pub admits_calls: bool,
+    pub term: u64,
+    pub applied: u64,
+    pub compact_revision: i64,
+    pub voters: Vec<u64>,
 }
 
 struct Supervisor {

@@ -13,10 +13,10 @@ const MAX_ATTEMPTS: usize = 1_000;
 /// A set of reserved ports. Each is reserved by holding the UDP port of the same number, so that
 /// another demo or embedded member does not take the TCP port before its member has started.
 #[derive(Default)]
-pub(crate) struct ReservedPorts(Vec<UdpSocket>);
+pub struct ReservedPorts(Vec<UdpSocket>);
 
 impl ReservedPorts {
-    pub(crate) fn listen_on(&mut self, port: u16) -> io::Result<TcpListener> {
+    pub fn listen_on(&mut self, port: u16) -> io::Result<TcpListener> {
         let reserved = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         listener.set_nonblocking(true)?;
@@ -25,7 +25,7 @@ impl ReservedPorts {
     }
 
     /// Listens on a port that the user chose, even if its UDP port is taken.
-    pub(crate) fn listen_on_chosen(&mut self, port: u16) -> io::Result<TcpListener> {
+    pub fn listen_on_chosen(&mut self, port: u16) -> io::Result<TcpListener> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         listener.set_nonblocking(true)?;
         self.0.extend(UdpSocket::bind((Ipv4Addr::LOCALHOST, port)));
@@ -33,11 +33,11 @@ impl ReservedPorts {
     }
 
     /// Listens on `preferred`, or on another port if that is in use.
-    pub(crate) fn listen(&mut self, preferred: u16) -> io::Result<TcpListener> {
+    pub fn listen(&mut self, preferred: u16) -> io::Result<TcpListener> {
         self.listen_on(preferred).or_else(|_| self.listen_on_random_port())
     }
 
-    pub(crate) fn listen_on_random_port(&mut self) -> io::Result<TcpListener> {
+    pub fn listen_on_random_port(&mut self) -> io::Result<TcpListener> {
         let mut attempts =
             (0..MAX_ATTEMPTS).map(|_| self.listen_on(rand::random_range(RANDOM_PORTS)));
         let is_taken = |error: &io::Error| matches!(error.kind(), AddrInUse | PermissionDenied);
@@ -46,12 +46,12 @@ impl ReservedPorts {
     }
 
     /// Reserves a free port for a member.
-    pub(crate) fn reserve(&mut self) -> io::Result<u16> {
+    pub fn reserve(&mut self) -> io::Result<u16> {
         Ok(self.listen_on_random_port()?.local_addr()?.port())
     }
 
     /// Reserves all of `ports` and returns true. If any is in use, reserves none and returns false.
-    pub(crate) fn reserve_all(&mut self, ports: &[u16]) -> bool {
+    pub fn reserve_all(&mut self, ports: &[u16]) -> bool {
         let before = self.0.len();
         let are_free = ports.iter().all(|port| self.listen_on(*port).is_ok());
         if !are_free {

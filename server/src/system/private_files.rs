@@ -11,13 +11,13 @@ const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// Opens a file for appending, and creates it if necessary.
-pub(crate) fn append(path: &Path) -> io::Result<File> {
+pub fn append(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).mode(FILE_MODE).open(path)
 }
 
 /// Creates or truncates a file. An existing file loses its other permissions, unless it is a device
 /// or a pipe.
-pub(crate) fn create(path: &Path) -> io::Result<File> {
+pub fn create(path: &Path) -> io::Result<File> {
     let file = append(path)?;
     if file.metadata()?.is_file() {
         // Some mounts reject this, because their modes are fixed.
@@ -28,11 +28,11 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
 }
 
 /// Creates a directory and its missing parents. An existing directory keeps its permissions.
-pub(crate) fn create_dir_all(path: &Path) -> io::Result<()> {
+pub fn create_dir_all(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
 }
 
-pub(crate) fn temp_dir(prefix: &str) -> io::Result<TempDir> {
+pub fn temp_dir(prefix: &str) -> io::Result<TempDir> {
     let permissions = Permissions::from_mode(DIRECTORY_MODE);
     tempfile::Builder::new().prefix(prefix).permissions(permissions).tempdir()
 }

@@ -47,13 +47,6 @@ pub(crate) fn resident_bytes() -> Option<u64> {
     Some(parse_field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
 }
 
-/// Returns to the OS the pages that have been free for a second. The allocator otherwise does that
-/// only during later allocations. Each thread must call this, because each has its own pages.
-pub(crate) fn return_free_pages() {
-    // SAFETY: the call has no preconditions, and touches no memory that is in use.
-    unsafe { libmimalloc_sys::mi_collect(false) };
-}
-
 /// User plus system time, and the start time after boot, from `/proc/self/stat`.
 fn parse_stat(stat: &str) -> Option<(Duration, Duration)> {
     // The second field is the program's name in parentheses, which may contain anything.

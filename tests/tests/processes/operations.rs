@@ -17,10 +17,19 @@ fn documented_log_messages_exist_in_the_source() -> Result<()> {
         .collect();
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
-    let mut dirs =
-        ["core", "server", "api", "native/backup", "native/files", "native/net", "native/tools"]
-            .map(|it| Path::new("..").join(it).join("src"))
-            .to_vec();
+    let mut dirs = [
+        "core",
+        "server",
+        "cli",
+        "faults/supervisor",
+        "api",
+        "native/backup",
+        "native/files",
+        "native/net",
+        "native/tools",
+    ]
+    .map(|it| Path::new("..").join(it).join("src"))
+    .to_vec();
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();

@@ -27,7 +27,7 @@ const ALLOWED: [&str; 12] = [
 ];
 /// The crates that are distributed, and their targets.
 const PRODUCTS: [(&str, &str); 3] = [
-    ("coracle-server", "x86_64-unknown-linux-musl"),
+    ("coracle-cli", "x86_64-unknown-linux-musl"),
     (
         "coracle-laboratory coracle-class coracle-console coracle-exercises coracle-yaml",
         "wasm32-unknown-unknown",

@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use crate::root;
 
 /// All directories with Rust code.
-pub(crate) const PACKAGES: [&str; 12] = [
-    "api", "clients", "core", "edge", "faults", "lab", "native", "server", "tests", "web",
+pub(crate) const PACKAGES: [&str; 13] = [
+    "api", "cli", "clients", "core", "edge", "faults", "lab", "native", "server", "tests", "web",
     "worker", "xtask",
 ];
 

@@ -17,13 +17,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// A handle to the handshake thread, which exits when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct HandshakeThread {
+pub struct HandshakeThread {
     runtime: Handle,
     _stop_on_drop: Arc<DropGuard>,
 }
 
 impl HandshakeThread {
-    pub(crate) fn start() -> io::Result<HandshakeThread> {
+    pub fn start() -> io::Result<HandshakeThread> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let ended = CancellationToken::new();

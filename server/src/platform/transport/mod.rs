@@ -69,7 +69,7 @@ use tokio_util::io::InspectReader;
 
 use self::exit_detection::PeerExitCallback;
 use self::frame::FrameReader;
-pub(crate) use self::handshakes::HandshakeThread;
+pub use self::handshakes::HandshakeThread;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
 pub(crate) use self::peer_auth::{
@@ -97,12 +97,10 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_HELLO_URL_BYTES: usize = frame::MAX_HELLO_BYTES - 200;
 /// A connection is dropped if sent bytes stay unacknowledged for this long. etcd has the same
 /// timeout, so a link that is fast enough for etcd keeps its connections here too.
-pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(5);
+pub const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the [`Hello`] of a connection, for a relay; also returns all bytes that it has read.
-pub(crate) async fn read_hello(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<(Hello, Vec<u8>)> {
+pub async fn read_hello(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(Hello, Vec<u8>)> {
     let mut read = Vec::new();
     let mut recorded = InspectReader::new(stream, |bytes| read.extend_from_slice(bytes));
     let hello = match FrameReader::default().next(&mut recorded, frame::MAX_HELLO_BYTES).await {
@@ -123,7 +121,7 @@ pub(crate) struct TransportIdentity {
 
 /// The [`Transport`] over TCP, with two connections per peer, opened on demand: one for large
 /// requests, and one for all others.
-pub(crate) struct TcpTransport {
+pub struct TcpTransport {
     identity: watch::Sender<Option<TransportIdentity>>,
     peers: Arc<PeerPool>,
 }
@@ -163,7 +161,7 @@ impl TcpTransport {
     /// Creates a transport whose connections run on `runtime`, the node's runtime. TLS handshakes
     /// run on the `handshakes` thread. `local_address` is the source address for dialling; if it is
     /// `None`, the OS chooses one.
-    pub(crate) fn new(
+    pub fn new(
         runtime: Handle,
         handshakes: HandshakeThread,
         tls: Connector,

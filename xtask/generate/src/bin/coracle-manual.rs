@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn the_outline_is_valid_for_clap() {
         let programs: Vec<Program> =
-            serde_json::from_str(&coracle_server::outline::programs_json()).unwrap();
+            serde_json::from_str(&coracle_cli::commands::outline::programs_json()).unwrap();
         assert_eq!(programs.len(), 4);
         programs.into_iter().for_each(|program| command(program.outline).debug_assert());
     }
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn pages_refer_only_to_existing_pages_and_options() {
         let directory = tempfile::tempdir().unwrap();
-        write_all(&coracle_server::outline::programs_json(), directory.path()).unwrap();
+        write_all(&coracle_cli::commands::outline::programs_json(), directory.path()).unwrap();
         let pages = directory.path().join("man");
         for page in fs::read_dir(&pages).unwrap() {
             let page = page.unwrap().path();
