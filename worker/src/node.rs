@@ -50,7 +50,7 @@ pub(crate) fn main() {
         Ok(ToNode::Query(query)) => {
             let result =
                 PROCESS.with_borrow(|process| process.as_ref().map(|node| node.query(&query)));
-            scope::post(&FromNode::Seen(result.unwrap_or_else(|| Err(NO_DISK.to_owned()))));
+            scope::post(&FromNode::QueryResult(result.unwrap_or_else(|| Err(NO_DISK.to_owned()))));
         }
         Ok(ToNode::Image) => scope::post(&match read_image() {
             Ok(image) => FromNode::Image(image),

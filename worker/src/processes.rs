@@ -170,7 +170,7 @@ impl NodeWorkers {
     async fn query(&self, node: NodeNumber, query: Query) -> Result<QueryResult, String> {
         let worker = self.running.borrow().get(&node).cloned();
         match worker.ok_or("it has no worker")?.request(&ToNode::Query(query)).await? {
-            FromNode::Seen(result) => result,
+            FromNode::QueryResult(result) => result,
             _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }

@@ -42,7 +42,8 @@ pub(crate) enum FromNode {
     Ready,
     Stepped(StepOutput),
     Image(DiskImage),
-    Seen(Result<QueryResult, String>),
+    #[serde(rename = "Seen")]
+    QueryResult(Result<QueryResult, String>),
     /// The worker has failed and accepts no more steps. Contains the reason.
     Died(String),
 }
