@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 
-use crate::apply::{Outcome, Reply};
-use crate::auth::Identity;
+use crate::api::identity::Identity;
+use crate::api::reply::{Outcome, Reply};
 use crate::error::{Code, Error};
 
 /// Receives audit records. The host provides an auditor with each client's credentials, and one for

@@ -1,6 +1,24 @@
 //! Coracle's store: etcd's API on top of Raft and MVCC, with no platform-specific code.
 //!
-//! `ARCHITECTURE.md` has a map of the modules, and follows a put through them.
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks. `ARCHITECTURE.md` follows a put through them.
+//!
+//! | modules | job |
+//! |---|---|
+//! | [`node`] | a running member: etcd's services and the background tasks |
+//! | [`snapshot`] | exports and imports the state as an etcd database file |
+//! | [`raft`] | replicates the log, and passes committed entries to `apply` |
+//! | [`apply`] | executes a command on the replicated state |
+//! | [`watch`], [`timeline`], [`lineage`], [`recovery`] | events; times; state hashes; recoveries |
+//! | [`mvcc`], [`lease`], [`auth`], [`cluster`], [`quota`] | the parts of the replicated state |
+//! | [`backend`], [`wal`] | the database; the write-ahead log |
+//! | `quarantine`, `record_file` | keeps corrupt files; small checksummed files |
+//! | [`platform`] | what a host provides: disk, transport, clock and runtime |
+//! | [`audit`], [`trace`] | what a member reports to its host |
+//! | [`api`] | requests, commands and replies, and their validation |
+//! | [`error`], [`limits`], [`protocol`], [`key_range`] | definitions that all layers share |
+//! | [`logging`], `log`, [`metrics`], `notify`, `checksum` | utilities; `log` is the macro |
+//! | [`sync`], [`humanize`], [`hidden`], [`rpcs`] | re-exported from `coracle-api` |
 //!
 //! # Lock order
 //!
@@ -47,7 +65,6 @@ pub mod backend;
 mod checksum;
 pub mod cluster;
 pub mod error;
-pub mod journal;
 pub mod key_range;
 pub mod lease;
 pub mod limits;

@@ -11,7 +11,9 @@ pub mod coraclepb {
     include!("generated/coraclepb.rs");
 }
 
+pub mod identity;
 pub mod loggable;
+pub mod reply;
 pub mod validate;
 
 impl coraclepb::PeerRequest {

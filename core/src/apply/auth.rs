@@ -1,7 +1,8 @@
 //! Applies commands of the Auth service.
 
-use super::{Outcome, ReplicatedState, Reply};
+use super::ReplicatedState;
 use crate::api::coraclepb::auth_command::Request;
+use crate::api::reply::{Outcome, Reply};
 
 impl ReplicatedState {
     /// Applies an Auth command. `index` is the entry's log index, which becomes part of a new

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use super::LeaseAttachments;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use crate::auth::{AuthStore, Identity, Permissions};
+use crate::api::identity::Identity;
+use crate::auth::{AuthStore, Permissions};
 use crate::error::Error;
 use crate::key_range::{KeyRange, SeekFn};
 

@@ -4,9 +4,10 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Outcome, ReplicatedState, Reply, Revocation};
+use super::ReplicatedState;
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb as pb;
+use crate::api::reply::{Outcome, Reply, Revocation};
 use crate::backend::{Bucket, Contents};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;

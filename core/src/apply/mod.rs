@@ -33,7 +33,6 @@ pub use put::put;
 pub(crate) use reads::{Access, reads_few_keys};
 pub use txn::{CompareEvaluator, is_read_only, read_only_ranges, txn};
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -46,7 +45,9 @@ use crate::api::coraclepb::{AuthCommand, Command};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
-use crate::auth::{AuthStore, Identity, LoadedAuth};
+use crate::api::identity::Identity;
+use crate::api::reply::{Outcome, Reply};
+use crate::auth::{AuthStore, LoadedAuth};
 use crate::backend::Backend;
 use crate::cluster::{Alarms, ClusterVersion, Members, ParseVersionError};
 use crate::error::{ApplyResult, Code, Error, Fatal};
@@ -57,55 +58,6 @@ use crate::quota::{self, Quota};
 use crate::recovery::Recoveries;
 use crate::timeline::{Timeline, is_backed_up, may_hold_secret};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
-
-/// The result of applying one entry. An error is the same on every member, and is returned to the
-/// client.
-pub type Outcome = Result<Reply, Error>;
-
-/// The reply to a command, without the cluster, member and term of its header.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Reply {
-    /// For entries without a reply: no-op entries, Raft membership changes and recoveries.
-    Empty,
-    Put(pb::PutResponse),
-    DeleteRange(pb::DeleteRangeResponse),
-    Txn(pb::TxnResponse),
-    Compaction(pb::CompactionResponse),
-    LeaseGrant(pb::LeaseGrantResponse),
-    LeaseRevoke(Revocation),
-    LeaseCheckpoint,
-    Alarm(pb::AlarmResponse),
-    /// The member table after a membership command.
-    Members(Vec<pb::Member>),
-    /// A user, a role or the authentication setting was changed.
-    AuthChanged,
-    Token(Token),
-    /// The cluster's version, downgrade target or protocol was set.
-    ClusterVersion,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct Revocation {
-    pub response: pb::LeaseRevokeResponse,
-    /// The number of deleted keys. If it is 0, the revocation created no revision.
-    pub deleted: u64,
-}
-
-/// A newly issued token. It is secret, so `Debug` does not show it.
-#[derive(Clone, PartialEq)]
-pub struct Token(pub String);
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a token")
-    }
-}
-
-impl Reply {
-    fn token(token: String) -> Reply {
-        Reply::Token(Token(token))
-    }
-}
 
 /// A command together with the result of its permission check.
 pub(crate) struct CheckedCommand {

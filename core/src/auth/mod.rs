@@ -23,7 +23,7 @@
 //! This module does not hash passwords or sign tokens, which the host does
 //! (`platform::PasswordHasher`, `platform::TokenSigner`), and it reads no clock.
 
-mod identity;
+mod caller;
 mod logins;
 mod manage;
 mod peer_key;
@@ -33,11 +33,11 @@ mod store;
 mod tests;
 mod tokens;
 
-pub use identity::{Caller, Credentials, Identity};
+pub use caller::{Caller, Credentials};
 pub use logins::Login;
 pub use permissions::Permissions;
+pub(crate) use store::no_password_user_error;
 pub use store::{AuthStore, LoadedAuth, StoredAuth};
-pub(crate) use store::{ENABLED_KEY, no_password_user_error};
 pub use tokens::{SavedToken, SimpleTokens, TOKEN_LETTERS, TokenLookup};
 
 /// Authentication cannot be enabled without this user.

@@ -8,17 +8,17 @@ use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Identity, Permissions, SimpleTokens};
+use super::{Permissions, SimpleTokens};
 use crate::api::authpb::{Role, User};
 use crate::api::coraclepb::{PeerKey, RevokedTokens};
-use crate::backend::{Backend, Bucket, Contents};
+use crate::api::identity::Identity;
+use crate::backend::{AUTH_ENABLED_KEY, Backend, Bucket, Contents};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::notify::Notify;
 use crate::sync::Mutex;
 
-/// The keys in the `auth` bucket, and the values that etcd stores for enabled and disabled.
-pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
+/// The key of the auth revision, and the values that etcd stores for enabled and disabled.
 const REVISION_KEY: &[u8] = b"authRevision";
 const ENABLED_VALUE: &[u8] = &[1];
 const DISABLED_VALUE: &[u8] = &[0];
@@ -85,7 +85,7 @@ impl LoadedAuth {
             state.peer_key = Some(decode("peer key", value)?);
         }
         let enabled =
-            contents.get(Bucket::Auth, ENABLED_KEY)?.is_some_and(|on| on == ENABLED_VALUE);
+            contents.get(Bucket::Auth, AUTH_ENABLED_KEY)?.is_some_and(|on| on == ENABLED_VALUE);
         let revision = match contents.get(Bucket::Auth, REVISION_KEY)? {
             None => FIRST_REVISION,
             Some(stored) => {
@@ -144,7 +144,7 @@ impl AuthStore {
     /// `backend`, which must be empty.
     pub fn import(backend: &Backend, stored: &StoredAuth) {
         let enabled = if stored.enabled { ENABLED_VALUE } else { DISABLED_VALUE };
-        backend.put(Bucket::Auth, ENABLED_KEY.into(), Bytes::from_static(enabled));
+        backend.put(Bucket::Auth, AUTH_ENABLED_KEY.into(), Bytes::from_static(enabled));
         put_revision(backend, stored.revision);
         for user in &stored.users {
             backend.put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec().into());
@@ -188,7 +188,7 @@ impl AuthStore {
 
     pub(super) fn persist_enabled(&self, enabled: bool) {
         let value = Bytes::from_static(if enabled { ENABLED_VALUE } else { DISABLED_VALUE });
-        self.backend.put(Bucket::Auth, ENABLED_KEY.into(), value);
+        self.backend.put(Bucket::Auth, AUTH_ENABLED_KEY.into(), value);
         self.set_enabled(enabled);
     }
 

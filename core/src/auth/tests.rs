@@ -8,6 +8,7 @@ use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, UserAddOptions};
 use crate::api::coraclepb::Authenticate;
 use crate::api::etcdserverpb as pb;
+use crate::api::identity::Identity;
 use crate::backend::{Backend, BackendOptions};
 use crate::error::{Code, Error};
 use crate::key_range::KeyRange;
@@ -393,7 +394,7 @@ fn users_and_roles_survive_a_restart_and_an_export() {
 fn debug_output_hides_secrets() {
     let caller = Caller::with_token("abcdefgh.7");
     assert!(!format!("{caller:?}").contains("abcdefgh"));
-    let reply = crate::apply::Reply::Token(crate::apply::Token("abcdefgh.7".to_owned()));
+    let reply = crate::api::reply::Reply::Token(crate::api::reply::Token("abcdefgh.7".to_owned()));
     assert!(!format!("{reply:?}").contains("abcdefgh"));
 }
 

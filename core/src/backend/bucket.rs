@@ -1,4 +1,10 @@
-//! The buckets into which the state is divided.
+//! The buckets into which the state is divided, and the keys that the backend itself reads.
+
+/// The key in [`Bucket::Auth`] that says whether authentication is enabled.
+pub(crate) const AUTH_ENABLED_KEY: &[u8] = b"authEnabled";
+/// The key in [`Bucket::Cluster`] under which a newer protocol than
+/// [`OLDEST`](crate::protocol::OLDEST) is stored: 8 bytes, little-endian.
+pub(crate) const PROTOCOL_KEY: &[u8] = b"protocol";
 
 /// A table of the state. The names on disk are etcd's bucket names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

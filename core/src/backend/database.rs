@@ -605,7 +605,7 @@ impl DatabaseFile {
         }
         assert_eq!(added.len(), 0, "a written value is not referenced");
         let cluster = &changes[Bucket::Cluster as usize].puts;
-        if let Some(put) = cluster.iter().find(|put| put.key == protocol::PROTOCOL_KEY) {
+        if let Some(put) = cluster.iter().find(|put| put.key == super::PROTOCOL_KEY) {
             let protocol = put.value.try_into().map_or(0, u64::from_le_bytes);
             raise_format(write, format_for_protocol(protocol))?;
         }

@@ -80,6 +80,7 @@ use crate::notify::Notify;
 use crate::sync::{Mutex, RwLock};
 
 pub use bucket::Bucket;
+pub(crate) use bucket::{AUTH_ENABLED_KEY, PROTOCOL_KEY};
 use client_views::ClientViews;
 pub use contents::{Contents, Entries, Pager, VisitFn};
 use database::Database;

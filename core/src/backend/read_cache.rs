@@ -144,11 +144,11 @@ mod tests {
 
     use super::*;
     use crate::backend::{Backend, BackendOptions, Bucket};
-    use crate::mvcc::Revision;
     use crate::platform::MemoryDisk;
 
+    /// The key of the first put of `revision`.
     fn key(revision: i64) -> Bytes {
-        Revision::put(revision, 0).stored_key().into()
+        [&revision.to_be_bytes()[..], b"_", &[0; 8]].concat().into()
     }
 
     /// Reads `revisions`, and returns the number of cache misses.

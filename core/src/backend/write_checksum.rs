@@ -12,10 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Bucket, Contents};
+use super::{AUTH_ENABLED_KEY, Bucket, Contents};
 use crate::api::authpb::User;
 use crate::api::etcdserverpb::Member;
-use crate::auth::ENABLED_KEY;
 use crate::checksum::checksum;
 use crate::error::Fatal;
 
@@ -66,7 +65,7 @@ pub(crate) fn mix(sum: u64, word: u64) -> u64 {
 fn is_compared(bucket: Bucket, key: &[u8]) -> bool {
     match bucket {
         Bucket::Key => true,
-        Bucket::Auth => key == ENABLED_KEY,
+        Bucket::Auth => key == AUTH_ENABLED_KEY,
         other => NON_KEY_BUCKETS.contains(&other),
     }
 }

@@ -59,6 +59,18 @@ fn sha1_prefix(bytes: &[u8]) -> u64 {
     digest.iter().take(8).fold(0, |id, byte| (id << 8) | u64::from(*byte))
 }
 
+/// The ID and Raft position of the cluster that an imported member continues. They are preserved
+/// because clients may remember them.
+#[derive(Clone, Copy)]
+pub struct Predecessor {
+    pub cluster_id: u64,
+    /// The highest term that the member has known.
+    pub term: u64,
+    /// The last entry that the database contains, and its term.
+    pub index: u64,
+    pub index_term: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

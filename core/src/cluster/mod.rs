@@ -10,6 +10,7 @@ mod alarms;
 mod identity;
 mod initial;
 mod local_identity;
+mod protocol;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +23,11 @@ use prost::Message;
 pub use alarms::Alarms;
 pub(crate) use alarms::{alarm_key, decode_alarm_key};
 pub(crate) use identity::restored_cluster_id;
-pub use identity::{bootstrap_members, cluster_id, member_id};
+pub use identity::{Predecessor, bootstrap_members, cluster_id, member_id};
 pub use initial::local_member;
 pub use local_identity::{IdentityCheck, MemberIdentity, check_identity};
+pub use protocol::Protocol;
+pub(crate) use protocol::protocol_record;
 pub(crate) use version::VERSION_KEY;
 pub use version::{ClusterVersion, ParseVersionError, Version};
 
@@ -36,7 +39,6 @@ use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal};
 use crate::notify::Notify;
 use crate::platform::PeerTarget;
-use crate::protocol::{self, Protocol};
 use crate::sync::RwLock;
 
 /// The member table. Only `apply` changes it.
@@ -67,7 +69,7 @@ struct Table {
 impl Members {
     /// Reads the stored table; it is empty in a new data directory.
     pub fn open(backend: Arc<Backend>) -> Result<Members, Fatal> {
-        Members::open_with_protocol(backend, protocol::NEWEST)
+        Members::open_with_protocol(backend, crate::protocol::NEWEST)
     }
 
     /// Like [`Members::open`], for a member that supports protocols up to `newest`.

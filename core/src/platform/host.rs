@@ -8,10 +8,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::Disk;
+use super::journal::Journal;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::audit::Auditor;
 use crate::error::Error;
-use crate::journal::Journal;
 use crate::trace::Trace;
 
 /// Everything that a host provides to a node, except the runtime.

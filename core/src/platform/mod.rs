@@ -8,6 +8,7 @@ mod blocking;
 mod clock;
 mod disk;
 mod faulty_disk;
+pub mod journal;
 mod memory_disk;
 mod password_hash;
 mod runtime;

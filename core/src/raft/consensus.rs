@@ -23,7 +23,7 @@ use super::replication::pacing::Pacer;
 use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
-use crate::apply::{Outcome, Reply};
+use crate::api::reply::{Outcome, Reply};
 use crate::sync::Mutex;
 
 /// What a proposal waits for.

@@ -11,7 +11,7 @@ use openraft::metrics::RaftMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
-use crate::apply::Outcome;
+use crate::api::reply::Outcome;
 
 /// The type configuration for a host's runtime `R` (tokio or the step executor).
 pub struct TypeConfig<R>(PhantomData<fn() -> R>);

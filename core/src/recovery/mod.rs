@@ -27,6 +27,7 @@ pub use crate::api::coraclepb::recovery_mark::Choice as RevisionChoice;
 pub use crate::api::coraclepb::{RecoveryCause, RecoveryMark, RecoverySource, RevisionRaise};
 use crate::api::coraclepb::{RecoveryHistory, RecoveryMarks};
 use crate::backend::{Backend, Bucket, Contents};
+use crate::cluster::protocol_record;
 use crate::error::Fatal;
 use crate::notify::Notify;
 use crate::protocol;
@@ -205,7 +206,7 @@ impl RecoveryMark {
     /// The records that give a new state this mark.
     pub(crate) fn records(self) -> [(Bucket, Bytes, Bytes); 2] {
         let (key, record) = marks_record(&[self]);
-        [(Bucket::Meta, key, record), protocol::record(protocol::RECOVERY)]
+        [(Bucket::Meta, key, record), protocol_record(protocol::RECOVERY)]
     }
 }
 

@@ -23,8 +23,8 @@ use crate::backend::applied::applied_record;
 use crate::backend::write_checksum::mix;
 use crate::backend::{BackendOptions, Bucket, Restorer};
 use crate::cluster::{
-    MemberIdentity, alarm_key, bootstrap_members, cluster_id, local_member, member_record,
-    restored_cluster_id,
+    MemberIdentity, Predecessor, alarm_key, bootstrap_members, cluster_id, local_member,
+    member_record, restored_cluster_id,
 };
 use crate::error::Fatal;
 use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY};
@@ -64,18 +64,6 @@ pub struct NewCluster {
     /// The members that were removed from the predecessor cluster. `--initial-cluster` may still
     /// name them.
     pub removed: Vec<u64>,
-}
-
-/// The ID and Raft position of the cluster that an imported member continues. They are preserved
-/// because clients may remember them.
-#[derive(Clone, Copy)]
-pub struct Predecessor {
-    pub cluster_id: u64,
-    /// The highest term that the member has known.
-    pub term: u64,
-    /// The last entry that the database contains, and its term.
-    pub index: u64,
-    pub index_term: u64,
 }
 
 impl NewCluster {

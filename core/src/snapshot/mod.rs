@@ -28,7 +28,7 @@ mod tests;
 
 pub use crate::checksum::Sha256;
 pub use export::{Export, ExportStep};
-pub use import::{Import, ImportError, NewCluster, Predecessor};
+pub use import::{Import, ImportError, NewCluster};
 pub use replay::BackupReplay;
 
 /// The key of etcd's consistent index in the `meta` bucket.

@@ -6,8 +6,9 @@ use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response;
 use coracle_core::api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
+use coracle_core::api::reply::Reply;
 use coracle_core::api::{v3electionpb, v3lockpb};
-use coracle_core::apply::{Reply, is_read_only};
+use coracle_core::apply::is_read_only;
 use coracle_core::audit::AuditVerdict;
 use prost::Message;
 

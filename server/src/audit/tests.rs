@@ -3,7 +3,7 @@
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response;
 use coracle_core::api::etcdserverpb::*;
-use coracle_core::apply::Reply;
+use coracle_core::api::reply::Reply;
 use serde_json::{Value, json};
 
 use super::*;

@@ -3,7 +3,8 @@
 use coracle_api::console::{Accounts, AdminRequest, Grant, ListAccounts};
 use coracle_core::api::authpb::{Permission, UserAddOptions};
 use coracle_core::api::etcdserverpb as pb;
-use coracle_core::auth::{Caller, Identity};
+use coracle_core::api::identity::Identity;
+use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use futures_util::future::try_join_all;
 

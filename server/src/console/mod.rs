@@ -31,8 +31,9 @@ use coracle_api::console::{
     LogOut, PlanUndo, Revocation, Route, Search, Session, Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
+use coracle_core::api::identity::Identity;
 use coracle_core::audit::Auditor;
-use coracle_core::auth::{Caller, Credentials, Identity};
+use coracle_core::auth::{Caller, Credentials};
 use coracle_core::error::{Code, Error};
 use coracle_core::node::Node;
 use coracle_core::rpcs::AuditRule;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::audit::Auditor;
-use coracle_core::journal::Journal;
 use coracle_core::node::Node;
+use coracle_core::platform::journal::Journal;
 use coracle_core::platform::{Disk, PasswordHasher, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 

@@ -1,8 +1,8 @@
 //! `etcd_disk_*`, `etcd_snap_*`, `etcd_mvcc_*`: files and the store.
 
-use coracle_core::journal::{Action, Journal};
 use coracle_core::metrics::{ExponentialHistogram, Histogram, NodeMetrics};
 use coracle_core::node::{DivergenceStatus, NodeInfo};
+use coracle_core::platform::journal::{Action, Journal};
 
 use super::page::MetricsPage;
 

@@ -10,12 +10,14 @@ use bytes::Bytes;
 
 use crate::api::etcdserverpb::Member;
 use crate::backend::Bucket;
-use crate::cluster::{VERSION_KEY, bootstrap_members, cluster_id, local_member};
+use crate::cluster::{
+    Predecessor, VERSION_KEY, bootstrap_members, cluster_id, local_member, protocol_record,
+};
 use crate::node::config::NodeConfig;
 use crate::node::version::LOCAL_VERSION;
 use crate::platform::Disk;
 use crate::protocol;
-use crate::snapshot::{Import, ImportError, NewCluster, Predecessor};
+use crate::snapshot::{Import, ImportError, NewCluster};
 
 /// A state that contains the members with their attributes, the cluster version and the protocol.
 /// All members of a cluster must start from the same one. A member that joins later receives it in
@@ -47,7 +49,7 @@ impl InitialState {
         let version = LOCAL_VERSION.to_semver().into();
         import.put_record(Bucket::Cluster, Bytes::from_static(VERSION_KEY), version)?;
         if config.newest_protocol > protocol::OLDEST {
-            let (bucket, key, value) = protocol::record(config.newest_protocol);
+            let (bucket, key, value) = protocol_record(config.newest_protocol);
             import.put_record(bucket, key, value)?;
         }
         import.finish(&cluster)

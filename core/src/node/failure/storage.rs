@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::stop::{StopReason, StopSignal};
 use crate::cluster::Members;
 use crate::error::{Code, Error, Fatal};
-use crate::journal::{self, Action};
 use crate::node::config::NodeConfig;
 use crate::notify::Notify;
+use crate::platform::journal::{self, Action};
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 

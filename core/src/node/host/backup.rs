@@ -10,8 +10,9 @@ use prost::Message;
 
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{BackupMark, Command, Position};
+use crate::api::identity::Identity;
 use crate::apply::ReplicatedState;
-use crate::auth::{Caller, Identity};
+use crate::auth::Caller;
 use crate::error::{Code, Error};
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;

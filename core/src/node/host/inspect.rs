@@ -10,8 +10,9 @@ use coracle_api::moment::{MAX_CLIENT_SKEW_MS, Moment, MomentRequest, check_next_
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, ReportRequest};
+use crate::api::identity::Identity;
 use crate::apply::ReplicatedState;
-use crate::auth::{Caller, Identity, Permissions};
+use crate::auth::{Caller, Permissions};
 use crate::error::{Code, Error};
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{

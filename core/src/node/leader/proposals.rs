@@ -4,8 +4,8 @@ use futures_util::future::BoxFuture;
 
 use crate::api::coraclepb::ComparisonMark;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::apply::Outcome;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
+use crate::api::reply::Outcome;
 
 /// The proposal methods of `Proposer` (documented there), for components that are created before
 /// it. They take it as an argument and never store it, to avoid a reference cycle.

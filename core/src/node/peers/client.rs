@@ -10,7 +10,7 @@ use super::leader_reachability::LeaderLink;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};
 use crate::api::coraclepb::peer_response::{Response, Response as PeerReply};
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::backend::Backend;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;

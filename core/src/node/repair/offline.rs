@@ -18,12 +18,12 @@ use crate::api::coraclepb::{
 use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
 use crate::error::{Corruption, Diagnosis, Error, Fatal};
-use crate::journal::{self, Action};
 use crate::limits::REPAIR_ELECTION_TIMEOUTS;
 use crate::lineage::LineageState;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::{DivergenceLog, REPLACE_FILE};
 use crate::node::failure::peer_status::to_wire_status;
+use crate::platform::journal::{self, Action};
 use crate::platform::{Clock, Disk, PeerTarget, Platform, Worker};
 use crate::quarantine::QuarantineSet;
 use crate::raft::PeerError;

@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering;
 
 use super::{MemberFileUpdater, values};
 use crate::error::{Corruption, Fatal};
-use crate::journal::{self, Action};
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::leader::transfer::LeaderTransfer;
 use crate::node::space::{Defragmenter, PinnedHistory};
 use crate::platform::Runtime;
+use crate::platform::journal::{self, Action};
 use crate::raft::LogStore;
 
 /// Maximum attempts to fetch corrupt values before the node stops to fetch a whole state.

@@ -13,8 +13,8 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{FetchValues, FetchedValues};
 use crate::backend::{Backend, Bucket, CorruptValues};
 use crate::error::Fatal;
-use crate::journal::{self, Action};
 use crate::limits::SCRUB_STEP_BYTES;
+use crate::platform::journal::{self, Action};
 use crate::platform::{Worker, run_on_worker};
 
 /// Verifies all large values, and repairs the corrupt ones. Fails if no peer has one of them.

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::read_index::ReadIndexBatcher;
+use crate::api::identity::Identity;
 use crate::apply::Authorizer;
-use crate::auth::{AuthStore, Caller, Credentials, Identity, ROOT_USER, SimpleTokens, TokenLookup};
+use crate::auth::{AuthStore, Caller, Credentials, ROOT_USER, SimpleTokens, TokenLookup};
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::node::config::NodeConfig;

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::apply::Outcome;
+use crate::api::reply::Outcome;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::RangeRequest;
+use crate::api::identity::Identity;
 use crate::apply::{Access, reads_few_keys};
-use crate::auth::Identity;
 use crate::backend::Backend;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use super::admission::WriteAdmission;
 use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::identity::Identity;
+use crate::api::reply::{Outcome, Reply};
 use crate::api::{etcdserverpb as pb, validate};
-use crate::apply::{self, Outcome, Reply};
-use crate::auth::{AuthStore, Caller, Identity};
+use crate::apply::{self};
+use crate::auth::{AuthStore, Caller};
 use crate::backend::Backend;
 use crate::error::Error;
 use crate::metrics::NodeMetrics;

@@ -6,7 +6,7 @@ use super::lease::LeaseService;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::{Code, Error};
 use crate::lineage::Lineage;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::kv::KvService;
+use crate::api::identity::Identity;
 use crate::api::{etcdserverpb as pb, validate};
-use crate::auth::{Caller, Identity};
+use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::mvcc::RangeCursor;

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use crate::api::etcdserverpb::WatchCreateRequest;
-use crate::auth::{AuthStore, Caller, Identity, Login, Permissions};
+use crate::api::identity::Identity;
+use crate::auth::{AuthStore, Caller, Login, Permissions};
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::node::request_path::authenticator::Authenticator;

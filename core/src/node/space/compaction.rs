@@ -10,11 +10,11 @@ use std::time::Duration;
 use super::{Defragmenter, SpaceReclaimer};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::humanize::humanize_bytes;
-use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::leader::proposals::Propose;
+use crate::platform::journal::{self, Action};
 use crate::platform::run_on_worker;
 
 /// A compaction starts when the data reaches this percentage of the quota, and aims for

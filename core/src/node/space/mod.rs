@@ -21,13 +21,13 @@ use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, Member};
 use crate::cluster::{Alarms, Members};
 use crate::humanize::humanize_bytes;
-use crate::journal::{self, Action};
 use crate::limits::QUOTA_WAIT_TIMEOUT;
 use crate::node::config::{AutoCompaction, NodeConfig};
 use crate::node::leader::proposals::Propose;
 use crate::node::leader::state::LeaderState;
 use crate::notify::Notify;
 use crate::platform::Runtime;
+use crate::platform::journal::{self, Action};
 use crate::platform::{Clock, Platform, Transport};
 use crate::quota::{PUT_OVERHEAD, Quota};
 

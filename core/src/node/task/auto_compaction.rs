@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::error::Error;
 use crate::mvcc::Store;
 use crate::node::config::{AutoCompaction, NodeConfig};

@@ -25,7 +25,7 @@ use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmType, HashKvRequest, HashKvResponse};
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::mvcc::{HashKv, HashKvSteps, Store};

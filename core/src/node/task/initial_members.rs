@@ -7,7 +7,7 @@ use super::version::VersionMonitor;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest};
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::node::bootstrap::peer_url_update;

@@ -13,7 +13,7 @@ use crate::api::etcdserverpb::request_op::Request;
 use crate::api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseCheckpointRequest, LeaseRevokeRequest, RequestOp, TxnRequest,
 };
-use crate::apply::Outcome;
+use crate::api::reply::Outcome;
 use crate::lease::{Lessor, key_weight};
 use crate::limits;
 use crate::metrics::NodeMetrics;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::api::coraclepb::MemberPublish;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
 use crate::node::gate::ClientGate;

@@ -6,7 +6,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
-use crate::auth::Identity;
+use crate::api::identity::Identity;
 use crate::backend::Backend;
 use crate::cluster::{Alarms, MemberIdentity};
 use crate::error::Error;

@@ -8,8 +8,9 @@ use crate::api::coraclepb::AuthCommand;
 use crate::api::coraclepb::auth_command::Request as Auth;
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb as pb;
-use crate::apply::Reply;
-use crate::auth::{Caller, Credentials, Identity};
+use crate::api::identity::Identity;
+use crate::api::reply::Reply;
+use crate::auth::{Caller, Credentials};
 use crate::error::Error;
 
 fn change_auth(cluster: &Cluster, request: Auth) {

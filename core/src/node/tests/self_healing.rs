@@ -9,10 +9,10 @@ use crate::api::etcdserverpb as pb;
 use crate::auth::Caller::Internal;
 use crate::backend::{Bucket, local_records};
 use crate::error::Code;
-use crate::journal::Action;
 use crate::limits::MAX_REPAIR_ATTEMPTS;
 use crate::node::{NodeConfig, StopReason};
 use crate::platform::Disk;
+use crate::platform::journal::Action;
 use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -7,9 +7,9 @@ use super::self_healing::journal_count;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller::Internal;
 use crate::error::Error;
-use crate::journal::Action;
 use crate::node::{AutoCompaction, NodeConfig};
 use crate::platform::Disk;
+use crate::platform::journal::Action;
 use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::api::coraclepb::Command;
 use crate::api::loggable;
-use crate::apply::Outcome;
+use crate::api::reply::Outcome;
 use crate::error::Error;
 
 /// Detects and logs slow entries and reads (`--warning-apply-duration`).
@@ -110,7 +110,7 @@ mod tests {
             slow.observe_apply(
                 Duration::from_millis(took),
                 &Bytes::new(),
-                &Ok(crate::apply::Reply::Empty),
+                &Ok(crate::api::reply::Reply::Empty),
             );
             assert_eq!(slow.count(), count);
         }

@@ -7,8 +7,8 @@ use coracle_core::api::coraclepb::append_entries_response::Kind;
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
-use coracle_core::journal::Journal;
 use coracle_core::logging;
+use coracle_core::platform::journal::Journal;
 use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
     Disk, PasswordHasher, PeerTarget, Platform, SplitMix64, Transport, TransportError, Worker,

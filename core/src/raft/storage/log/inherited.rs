@@ -10,10 +10,10 @@ use super::metrics::LogCounters;
 use super::record::LogBase;
 use super::writer::{LogRequest, LogWriter};
 use crate::api::coraclepb::Command;
+use crate::cluster::Predecessor;
 use crate::error::Fatal;
 use crate::platform::{Clock, Disk};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, ProposedCommand, Vote};
-use crate::snapshot::Predecessor;
 use crate::wal::{Wal, WalOptions};
 
 const BATCH_ENTRIES: usize = 256;

@@ -29,12 +29,12 @@ use coracle_core::api::coraclepb::Command;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::backend::Bucket;
-use coracle_core::cluster::MemberIdentity;
+use coracle_core::cluster::{MemberIdentity, Predecessor};
 use coracle_core::error::Fatal;
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::Disk;
 use coracle_core::raft::storage::log::inherited::InheritedLog;
-use coracle_core::snapshot::{NewCluster, Predecessor};
+use coracle_core::snapshot::NewCluster;
 use coracle_native::disk::NativeDisk;
 
 use self::database::DatabaseMeta;

@@ -12,7 +12,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
 use super::super::{LogHost, LogOptions, LogStore, RaftLog};
 use super::small_options;
-use crate::apply::Reply;
+use crate::api::reply::Reply;
 use crate::platform::step::{Executor, StepRuntime};
 use crate::platform::{Clock, MemoryDisk, Worker};
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};

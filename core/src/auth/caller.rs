@@ -1,11 +1,9 @@
-//! The caller of a request: the credentials that it sent, and the identity that a member derived
-//! from them.
+//! The caller of a request, with the credentials that it sent.
 
 use std::fmt;
 use std::sync::Arc;
 
 use super::Login;
-use crate::api::coraclepb::Requester;
 use crate::audit::Auditor;
 
 /// The sender of a request, whose credentials have not been checked yet.
@@ -57,42 +55,5 @@ impl fmt::Debug for Credentials {
             .field("token", &shown(&self.token))
             .field("common_name", &self.common_name)
             .finish()
-    }
-}
-
-/// A caller whose credentials were checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Identity {
-    Internal,
-    /// A client without credentials, or one whose request arrived while authentication was
-    /// disabled.
-    Anonymous,
-    User {
-        name: String,
-        /// The auth revision at which the name was determined or the token was signed.
-        revision: u64,
-    },
-}
-
-impl Identity {
-    /// Converts to the form used in the log and between members; `None` for anonymous callers.
-    pub fn to_requester(&self) -> Option<Requester> {
-        match self {
-            Identity::Internal => Some(Requester { internal: true, ..Requester::default() }),
-            Identity::Anonymous => None,
-            Identity::User { name, revision } => {
-                Some(Requester { user: name.clone(), auth_revision: *revision, internal: false })
-            }
-        }
-    }
-
-    pub fn from_requester(requester: Option<Requester>) -> Identity {
-        match requester {
-            None => Identity::Anonymous,
-            Some(requester) if requester.internal => Identity::Internal,
-            Some(requester) => {
-                Identity::User { name: requester.user, revision: requester.auth_revision }
-            }
-        }
     }
 }

@@ -1,10 +1,10 @@
 //! The journal of a member's automatic actions, such as self-healing, for its log, its metrics and
-//! the console.
+//! the console. The host owns it, so that it outlasts the restarts of a repair.
 
 use std::collections::VecDeque;
 
+use super::Platform;
 use crate::limits::MAX_REPAIR_ATTEMPTS;
-use crate::platform::Platform;
 use crate::sync::Mutex;
 use crate::trace::{Event, Note};
 
