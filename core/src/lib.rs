@@ -27,7 +27,7 @@
 //!
 //! 1. `Backend::write_lock`, the Raft log's `Shared::writer`, `LongResponse::unsent`,
 //!    `DivergenceDetector::state`, `IncomingSnapshot::0`, `StateTransfers::0`,
-//!    `Context::log_end_reported`, `Consensus::leader_exited`
+//!    `Context::log_end_reported`, `FastFailover::leader_exited`
 //! 2. `Backend::batch`, `Backend::file_number_lock`, the Raft log's `Shared::state`
 //! 3. `Store::writer`
 //! 4. `Store::compaction`, and then one of `Store::hash_passes`

@@ -32,9 +32,18 @@
 //! | `replication` | chooses entries; repairs logs; commits | sends messages; confirms reads |
 //! | [`storage`] | says what to store and to apply | stores the log, the state and snapshots |
 //!
-//! Only this module depends on openraft, and the node uses it through [`Consensus`]. `context.rs`
+//! Only this module depends on openraft, and the node uses it through [`RaftGroup`]. `context.rs`
 //! has the state of Coracle's rules, `timeouts.rs` their timeouts, and `workarounds.rs` the calls
-//! that rely on openraft's internals.
+//! that rely on openraft's internals. [`Consensus`] owns the parts that apply the rules:
+//!
+//! | job | parts |
+//! |---|---|
+//! | appending to the log | `Proposals`, `MembershipChanges` |
+//! | replication and reads | `Follower`, `CommitNotices`, `Reads` |
+//! | elections | `Candidate`, `Voter`, `FastFailover`, `LogComparison` |
+//! | leading | `Leader`, `LeadershipTransfer`, `LinkMonitor` |
+//! | purging the log | `LogPurger`, `CatchUpRetention` |
+//! | term, role and progress | `StatusReader` |
 //!
 //! # Rules that Coracle adds
 //!
@@ -178,9 +187,12 @@ pub mod convert;
 mod election;
 mod error;
 mod group;
+mod handles;
 pub(crate) mod hedge;
+mod membership;
 mod network;
 mod options;
+mod proposals;
 mod replication;
 mod status;
 pub mod storage;
@@ -189,12 +201,13 @@ pub mod types;
 pub(crate) mod validation;
 mod workarounds;
 
-pub use consensus::{Consensus, WaitFor};
+pub use consensus::Consensus;
 pub use context::ConsensusHost;
 pub use election::copy::CopyStatus;
 pub use error::{ConsensusError, PeerError, ProposeError};
 pub use group::{RaftGroup, runtime};
 pub use options::ConsensusOptions;
+pub use proposals::WaitFor;
 pub use replication::reads::LeadershipEvidence;
 pub(crate) use replication::window::send_spacing;
 pub use status::{RaftProgress, RaftStatus, Role};

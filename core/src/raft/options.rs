@@ -75,9 +75,9 @@ pub(super) fn openraft_config(options: &ConsensusOptions, timeouts: &Timeouts) -
     Config {
         cluster_name: "coracle".to_owned(),
         // openraft uses this as the timeout for heartbeat responses. The heartbeats themselves come
-        // from `Consensus::lead`.
+        // from `Leader::lead`.
         heartbeat_interval: millis(timeouts.longest_round_trip),
-        // Disabled, because `Consensus::run_election_timer` starts the elections.
+        // Disabled, because `Candidate::run_election_timer` starts the elections.
         enable_elect: false,
         // The length of openraft's lease. Votes bypass it (`workarounds.rs`).
         election_timeout_max: millis(timeouts.openraft_lease),
@@ -87,7 +87,7 @@ pub(super) fn openraft_config(options: &ConsensusOptions, timeouts: &Timeouts) -
         max_payload_entries: options.max_payload_entries,
         // With 0, openraft would build snapshots endlessly, without new entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
-        // Disables openraft's own log purging, which `Consensus::purge_log` replaces.
+        // Disables openraft's own log purging, which `LogPurger::purge_log` replaces.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: options.snapshot_catchup_entries,
         // Rule 12: the commit index is written without a sync, so a restarted leader must be

@@ -1,17 +1,19 @@
 //! Read access to Raft's state: term, role, membership and log progress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::select;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{AsyncRuntime, ServerState};
 
-use super::consensus::Consensus;
 use super::context::Context;
-use super::types::{LogId, Membership, TypeConfig};
+use super::handles::Openraft;
+use super::types::{LogId, Membership, Metrics, TypeConfig};
 use crate::api::coraclepb as pb;
 use crate::trace;
 
@@ -102,8 +104,19 @@ impl<R: AsyncRuntime> RoleWatch<R> {
     }
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
-    pub fn status(&self) -> RaftStatus {
+/// Reads and watches openraft's metrics, corrected for a leader that has stepped down.
+pub(super) struct StatusReader<R: AsyncRuntime> {
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+}
+
+impl<R: AsyncRuntime> StatusReader<R> {
+    pub(super) fn new(raft: &Openraft<R>, context: &Arc<Context<R>>, metrics: &Metrics<R>) -> Self {
+        StatusReader { raft: raft.clone(), context: context.clone(), metrics: metrics.clone() }
+    }
+
+    pub(super) fn status(&self) -> RaftStatus {
         let status = status(&self.metrics.borrow_watched());
         match self.context.state().followers.has_stepped_down(status.term) {
             true => RaftStatus { leader: None, is_leader: false, ..status },
@@ -111,7 +124,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    pub fn progress(&self) -> RaftProgress {
+    pub(super) fn progress(&self) -> RaftProgress {
         let metrics = self.metrics.borrow_watched();
         RaftProgress {
             last_log_index: metrics.last_log_index.unwrap_or(0),
@@ -120,12 +133,12 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// The voters of the last membership in this member's log.
-    pub fn voters(&self) -> BTreeSet<u64> {
+    pub(super) fn voters(&self) -> BTreeSet<u64> {
         self.context.voters()
     }
 
     /// The highest log index known to be committed.
-    pub fn committed(&self) -> u64 {
+    pub(super) fn committed(&self) -> u64 {
         self.metrics.borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
     }
 
@@ -147,19 +160,19 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Whether this member has applied an entry of the current term, and therefore all entries of
     /// earlier terms.
-    pub fn has_applied_this_term(&self) -> bool {
+    pub(super) fn has_applied_this_term(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref();
         applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
     }
 
     /// Waits until an entry of a later term than `term` is applied here, or Raft has stopped.
-    pub async fn wait_applied_after(&self, term: u64) {
+    pub(super) async fn wait_applied_after(&self, term: u64) {
         self.wait_for_applied(|entry| entry.leader_id.term > term).await;
     }
 
     /// Waits until Raft reports entry `index` as applied, or has stopped.
-    pub async fn wait_applied(&self, index: u64) {
+    pub(super) async fn wait_applied(&self, index: u64) {
         self.wait_for_applied(|entry| entry.index >= index).await;
     }
 
@@ -174,21 +187,16 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// On the leader: how overdue the responses of a quorum were, measured at the last heartbeat.
-    pub fn quorum_silence(&self) -> Duration {
+    pub(super) fn quorum_silence(&self) -> Duration {
         self.context.state().followers.quorum_silence
     }
 
-    /// Sets whether this member, as the leader, tells its followers that it cannot commit.
-    pub fn set_commit_stalled(&self, is_stalled: bool) {
-        self.context.state().followers.is_commit_stalled = is_stalled;
-    }
-
-    pub fn role(&self) -> Role {
+    pub(super) fn role(&self) -> Role {
         self.watch_role().role()
     }
 
     /// Calls `on_role` now and after each change of role or membership, until Raft has stopped.
-    pub async fn follow_role(&self, on_role: &(dyn Fn(Role) + Sync)) {
+    pub(super) async fn follow_role(&self, on_role: &(dyn Fn(Role) + Sync)) {
         let mut watch = self.watch_role();
         on_role(watch.role());
         while watch.changed().await {
@@ -201,6 +209,33 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut receiver = self.raft.server_metrics();
         let last_seen = receiver.borrow_and_update().clone();
         RoleWatch { receiver, last_seen, context: self.context.clone() }
+    }
+
+    /// The term in which this member is openraft's leader, whether it has stepped down or not.
+    pub(super) fn elected_term(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        (metrics.state == ServerState::Leader).then_some(metrics.current_term)
+    }
+
+    /// Whether this member is the leader and has not stepped down.
+    pub(super) fn is_active_leader(&self) -> bool {
+        self.elected_term()
+            .is_some_and(|term| !self.context.state().followers.has_stepped_down(term))
+    }
+
+    /// Runs `work` until it completes, or until this member is no longer openraft's leader in
+    /// `term`.
+    pub(super) async fn run_during_term(&self, term: u64, work: impl Future<Output = ()>) {
+        let mut roles = self.watch_role();
+        let ended = async {
+            while self.elected_term() == Some(term) {
+                if !roles.changed().await {
+                    // Raft has stopped, and the node will cancel this task.
+                    std::future::pending::<()>().await;
+                }
+            }
+        };
+        select(pin!(ended), pin!(work)).await;
     }
 }
 

@@ -6,16 +6,36 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, LinearizerOption};
 
+use super::context::Context;
+use super::handles::Openraft;
 use super::network::Peer;
 use super::replication::append::AppendMessage;
+use super::status::StatusReader;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
-use super::{Consensus, PeerError, ProposeError};
+use super::{PeerError, ProposeError};
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// The operations that Coracle's rules need, built from openraft's other calls.
+pub(super) struct Workarounds<R: AsyncRuntime> {
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    status: Arc<StatusReader<R>>,
+}
+
+impl<R: AsyncRuntime> Workarounds<R> {
+    pub(super) fn new(
+        raft: &Openraft<R>,
+        context: &Arc<Context<R>>,
+        status: &Arc<StatusReader<R>>,
+    ) -> Self {
+        Workarounds { raft: raft.clone(), context: context.clone(), status: status.clone() }
+    }
+
     /// Handles a vote request by plain Raft rules, bypassing openraft's leader lease.
     ///
     /// openraft uses one lease for two purposes: followers grant no vote while it lasts, and the
@@ -54,7 +74,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Ends openraft's leader lease, during which it requests no pre-votes, by reporting a
     /// leadership transfer to no member. Returns `None` if Raft has stopped.
     pub(super) async fn end_lease(&self) -> Option<()> {
-        let transfer = TransferLeaderRequest::new(self.current_vote().into(), NO_MEMBER, None);
+        let transfer =
+            TransferLeaderRequest::new(self.status.current_vote().into(), NO_MEMBER, None);
         self.raft.handle_transfer_leader(transfer).await.ok()?.ok()
     }
 
@@ -97,6 +118,15 @@ impl<R: AsyncRuntime> Consensus<R> {
             Err(RaftError::APIError(_)) => Err(ProposeError::NotAccepted),
             Err(RaftError::Fatal(_)) => Err(ProposeError::Stopped),
         }
+    }
+
+    /// Makes a leader that has stepped down a follower in openraft too.
+    pub(super) async fn leave_stepped_down_term(&self) {
+        let Some(term) = self.status.elected_term().filter(|_| !self.status.is_active_leader())
+        else {
+            return;
+        };
+        self.enter_term_without_voting(term + 1).await;
     }
 }
 

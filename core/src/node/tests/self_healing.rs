@@ -14,6 +14,7 @@ use crate::node::{NodeConfig, StopReason};
 use crate::platform::Disk;
 use crate::platform::journal::Action;
 use crate::platform::step::Tag;
+use crate::raft::RaftGroup;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,24 +1,31 @@
 //! Campaigns when this member does not hear from a leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::network::RPCTypes;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
 
 use super::ballot::{Ballot, VoteOutcome};
+use super::compare_logs::LogComparison;
+use super::failover::FastFailover;
 use super::timer::{Failover, NextCampaign};
+use super::voter::Voter;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::platform::Platform;
-use crate::raft::Consensus;
+use crate::raft::context::Context;
+use crate::raft::handles::{Handles, Openraft};
 use crate::raft::network::{Peer, RpcResult, unexpected_response};
 use crate::raft::replication::followers::VoterInfo;
+use crate::raft::status::StatusReader;
 use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::workarounds::Workarounds;
 use crate::trace::{Event, Note};
 
 /// How the wait for the election timeout ends.
@@ -30,9 +37,39 @@ enum TimerOutcome {
     RaftStopped,
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Runs the election timer and this member's campaigns (rules 1 to 3).
+pub(in crate::raft) struct Candidate<R: AsyncRuntime> {
+    local_id: u64,
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    status: Arc<StatusReader<R>>,
+    workarounds: Arc<Workarounds<R>>,
+    log_comparison: Arc<LogComparison<R>>,
+    failover: Arc<FastFailover<R>>,
+    voter: Arc<Voter<R>>,
+}
+
+impl<R: AsyncRuntime> Candidate<R> {
+    pub(in crate::raft) fn new(
+        handles: &Handles<R>,
+        log_comparison: &Arc<LogComparison<R>>,
+        failover: &Arc<FastFailover<R>>,
+        voter: &Arc<Voter<R>>,
+    ) -> Self {
+        Candidate {
+            local_id: handles.context.host.identity.member_id,
+            raft: handles.raft.clone(),
+            context: handles.context.clone(),
+            status: handles.status.clone(),
+            workarounds: handles.workarounds.clone(),
+            log_comparison: log_comparison.clone(),
+            failover: failover.clone(),
+            voter: voter.clone(),
+        }
+    }
+
     /// Campaigns whenever this voter does not hear from a leader, until Raft stops.
-    pub async fn run_election_timer(&self, platform: &dyn Platform) {
+    pub(in crate::raft) async fn run_election_timer(&self, platform: &dyn Platform) {
         let (context, options) = (&self.context, self.context.options);
         let mut next = NextCampaign::after_start(
             options.pre_vote,
@@ -79,13 +116,13 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Starts an election immediately, unless the current leader may hold a leader lease that
     /// relies on this member's promise not to vote.
-    pub async fn elect(&self) {
-        self.leave_stepped_down_term().await;
+    pub(in crate::raft) async fn elect(&self) {
+        self.workarounds.leave_stepped_down_term().await;
         let (voter, uses_leader_leases) =
-            (self.voter_state(), self.context.options.uses_leader_leases());
+            (self.voter.state(), self.context.options.uses_leader_leases());
         if uses_leader_leases
             && (voter.has_leader_contact || voter.has_lease_promise)
-            && self.voters().len() > 1
+            && self.context.voters().len() > 1
         {
             return;
         }
@@ -101,8 +138,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         next: NextCampaign,
         platform: &dyn Platform,
     ) -> TimerOutcome {
-        let (context, mut roles) = (&self.context, self.watch_role());
-        let mut leader_exited = self.leader_exited.lock().subscribe();
+        let (context, mut roles) = (&self.context, self.status.watch_role());
+        let mut leader_exited = self.failover.watch_leader_exit();
         let begun = context.state().timer.reset_at;
         let is_ready = || {
             context.knows_other_logs() && !context.lacks_witnesses() && platform.allows_campaign()
@@ -126,7 +163,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
             let failover = context.state().timer.failover();
             if let Some(Failover::Replacing(leader)) = failover {
-                self.wait_for_failover_slot(leader).await;
+                self.failover.wait_for_failover_slot(leader).await;
                 if is_ready() && context.state().timer.is_failing_over() {
                     return TimerOutcome::Expired;
                 }
@@ -196,22 +233,28 @@ impl<R: AsyncRuntime> Consensus<R> {
             return Some(NextCampaign::AfterSilence);
         }
         let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
-        crate::log!(info, "{:x} is starting a new election at term {}", self.local_id, self.term());
+        crate::log!(
+            info,
+            "{:x} is starting a new election at term {}",
+            self.local_id,
+            self.status.term()
+        );
         let begun = context.now();
         context.state().timer.reset(begun);
         let deadline = begun
             + NextCampaign::AfterSilence
                 .random_timeout(platform.election_random(), &context.timeouts);
-        self.recover_term(&pb::Vote { node_id: self.local_id, ..Default::default() }).await;
-        self.end_lease().await?;
+        let own_vote = pb::Vote { node_id: self.local_id, ..Default::default() };
+        self.log_comparison.recover_term(&own_vote).await;
+        self.workarounds.end_lease().await?;
         let rejected_term = context.state().timer.rejected_term;
-        if !pre_vote && rejected_term > self.term() {
-            self.enter_term_without_voting(rejected_term).await;
+        if !pre_vote && rejected_term > self.status.term() {
+            self.workarounds.enter_term_without_voting(rejected_term).await;
         }
         self.await_pending_votes().await;
         // Abort if a leader has made contact in the meantime, because it relies on this member not
         // to campaign.
-        if context.state().timer.reset_at != begun || self.voter_state().has_leader_contact {
+        if context.state().timer.reset_at != begun || self.voter.state().has_leader_contact {
             return Some(NextCampaign::AfterSilence);
         }
         let is_recovering = !context.state().recovery.has_all_committed_entries();
@@ -242,7 +285,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         while context.now() < deadline.max(self.deadline_after_vote(wait)) {
             R::sleep(timeouts.poll_interval).await;
             let may_campaign = self.may_campaign(&self.raft.server_metrics().borrow_watched());
-            let is_outdated = round.is_some_and(|(term, _)| self.term() > term);
+            let is_outdated = round.is_some_and(|(term, _)| self.status.term() > term);
             let state = context.state();
             if !may_campaign || state.timer.reset_at != begun {
                 return NextCampaign::AfterSilence;

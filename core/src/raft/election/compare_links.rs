@@ -1,5 +1,6 @@
 //! Transfers leadership when the leader's links are slow; see [`link_speed`](super::link_speed).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,19 +10,43 @@ use futures_util::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 
 use super::link_speed::{LinkMeasurement, VoterLinks};
+use super::transfer::LeadershipTransfer;
+use super::write_gate::WriteGate;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::humanize::humanize_duration;
 use crate::limits::MAX_PING_BYTES;
+use crate::raft::PeerError;
+use crate::raft::context::Context;
+use crate::raft::handles::Handles;
 use crate::raft::replication::followers::LinkLoad;
-use crate::raft::{Consensus, PeerError};
 
 /// How many consecutive pings must be late. A single ping may be lost, or may have to open a
 /// connection.
 const SLOW_PINGS_REQUIRED: u32 = 3;
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Compares the leader's links with those of the other voters (rule 20).
+pub(in crate::raft) struct LinkMonitor<R: AsyncRuntime> {
+    local_id: u64,
+    context: Arc<Context<R>>,
+    write_gate: Arc<WriteGate>,
+    transfer: Arc<LeadershipTransfer<R>>,
+}
+
+impl<R: AsyncRuntime> LinkMonitor<R> {
+    pub(in crate::raft) fn new(
+        handles: &Handles<R>,
+        transfer: &Arc<LeadershipTransfer<R>>,
+    ) -> Self {
+        LinkMonitor {
+            local_id: handles.context.host.identity.member_id,
+            context: handles.context.clone(),
+            write_gate: handles.write_gate.clone(),
+            transfer: transfer.clone(),
+        }
+    }
+
     /// Monitors the leader's links for as long as this member leads. Sends nothing while a majority
     /// responds quickly.
     pub(super) async fn monitor_links(&self, term: u64) {
@@ -51,7 +76,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Returns the longest wait for a majority, and the backlog, since the last call. `None` unless
     /// a majority of other voters responds.
     fn take_load(&self) -> Option<LinkLoad> {
-        let ((quorum, others), now) = (self.quorum_status(), self.context.now());
+        let ((quorum, others), now) = (self.context.quorum_status(), self.context.now());
         let mut loads = Vec::new();
         let mut bytes = 0;
         for (id, contact) in &mut self.context.state().followers.contacts {
@@ -122,13 +147,13 @@ impl<R: AsyncRuntime> Consensus<R> {
                 bytes,
             })
         };
-        let others = self.voters().into_iter().filter(|id| *id != self.local_id);
+        let others = self.context.voters().into_iter().filter(|id| *id != self.local_id);
         let candidates = join_all(others.map(measure)).await.into_iter().flatten();
         candidates.min_by_key(|candidate| candidate.round_trip + candidate.transfer_time)
     }
 
     /// Measures, for `leader`, how quickly this member reaches a majority that excludes the leader.
-    pub async fn measure_links(
+    pub(in crate::raft) async fn measure_links(
         &self,
         leader: u64,
         request: pb::MeasureLinks,
@@ -145,7 +170,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Measures the time until enough voters other than `leader` have responded to a ping to form a
     /// majority with this member.
     async fn ping_majority(&self, leader: u64, bytes: usize, limit: Duration) -> Option<Duration> {
-        let (voters, begun) = (self.voters(), self.context.now());
+        let (voters, begun) = (self.context.voters(), self.context.now());
         let (needed, padding) = (voters.len() / 2, Bytes::from(vec![0; bytes]));
         let ping = |id: u64| {
             let (peer, request) = (self.context.peer(id), Request::Ping(padding.clone()));
@@ -173,11 +198,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         // A low-bandwidth link may need minutes to replicate the backlog. If the candidate does not
         // catch up, choose the voter with the longest log, which can win without the uncommitted
         // entries.
-        let last = self.catch_up_successor(candidate.id).await;
-        let Some(successor) = last.map(|_| candidate.id).or_else(|| self.successor()) else {
+        let last = self.transfer.catch_up_successor(candidate.id).await;
+        let Some(successor) = last.map(|_| candidate.id).or_else(|| self.transfer.successor())
+        else {
             return;
         };
         context.state().timer.no_campaign_until = context.now() + context.timeouts.campaign_holdoff;
-        self.send_transfer_request(term, successor, last).await;
+        self.transfer.send_transfer_request(term, successor, last).await;
     }
 }

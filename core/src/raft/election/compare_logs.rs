@@ -12,18 +12,30 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
 use crate::platform::{PeerTarget, TransportError};
+use crate::raft::PeerError;
 use crate::raft::context::Context;
+use crate::raft::handles::Handles;
 use crate::raft::types::LogId;
 use crate::raft::validation::check_response;
-use crate::raft::{Consensus, PeerError};
+use crate::raft::workarounds::Workarounds;
 
 /// How many poll intervals a candidate's request waits for the other voters' responses.
 const MAX_POLLS: u32 = 5;
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Protects the cluster from this member's log while it may have been rolled back (rules 8 and 25).
+pub(in crate::raft) struct LogComparison<R: AsyncRuntime> {
+    context: Arc<Context<R>>,
+    workarounds: Arc<Workarounds<R>>,
+}
+
+impl<R: AsyncRuntime> LogComparison<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>) -> Self {
+        LogComparison { context: handles.context.clone(), workarounds: handles.workarounds.clone() }
+    }
+
     /// Queries the other voters periodically, until this member is known to have all committed
     /// entries.
-    pub async fn compare_logs(&self) {
+    pub(in crate::raft) async fn compare_logs(&self) {
         let context = &self.context;
         while !context.state().recovery.has_all_committed_entries() {
             for voter in context.other_voters() {
@@ -35,12 +47,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    pub fn copy_status(&self) -> CopyStatus {
+    pub(in crate::raft) fn copy_status(&self) -> CopyStatus {
         self.context.copy_status()
     }
 
     /// Ends the wait of rule 25. The caller must have stored a recovery mark.
-    pub fn accept_copy(&self) {
+    pub(in crate::raft) fn accept_copy(&self) {
         self.context.state().recovery.witnesses = None;
     }
 
@@ -61,7 +73,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         // `term`.
         let is_passed = sender.term > term || (sender.term == term && sender.committed);
         if !is_passed && term > context.log.term() {
-            self.enter_term_without_voting(term).await;
+            self.workarounds.enter_term_without_voting(term).await;
         }
     }
 }

@@ -6,37 +6,85 @@
 //! majority.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{AsyncRuntime, ServerState};
 
+use super::compare_links::LinkMonitor;
 use super::health::{ApplyStall, LeaderExit, LeaderHealth, QuorumStatus};
+use super::transfer::LeadershipTransfer;
+use super::write_gate::WriteGate;
 use crate::humanize::humanize_duration;
-use crate::raft::Consensus;
+use crate::raft::context::Context;
+use crate::raft::handles::{Handles, Openraft};
 use crate::raft::replication::followers::FollowerContact;
-use crate::raft::types::Vote;
+use crate::raft::status::StatusReader;
+use crate::raft::storage::catch_up::CatchUpRetention;
+use crate::raft::storage::state_machine::ApplyProgress;
+use crate::raft::types::{Metrics, Vote};
+use crate::raft::workarounds::Workarounds;
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Sends heartbeats, and checks the leader's health (rules 9 to 11).
+pub(in crate::raft) struct Leader<R: AsyncRuntime> {
+    local_id: u64,
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    status: Arc<StatusReader<R>>,
+    workarounds: Arc<Workarounds<R>>,
+    write_gate: Arc<WriteGate>,
+    transfer: Arc<LeadershipTransfer<R>>,
+    link_monitor: Arc<LinkMonitor<R>>,
+    retention: Arc<CatchUpRetention<R>>,
+    apply_progress: Box<dyn Fn() -> ApplyProgress + Send + Sync>,
+}
+
+impl<R: AsyncRuntime> Leader<R> {
+    pub(in crate::raft) fn new(
+        handles: &Handles<R>,
+        transfer: &Arc<LeadershipTransfer<R>>,
+        link_monitor: &Arc<LinkMonitor<R>>,
+        retention: &Arc<CatchUpRetention<R>>,
+        apply_progress: Box<dyn Fn() -> ApplyProgress + Send + Sync>,
+    ) -> Self {
+        Leader {
+            local_id: handles.context.host.identity.member_id,
+            raft: handles.raft.clone(),
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            status: handles.status.clone(),
+            workarounds: handles.workarounds.clone(),
+            write_gate: handles.write_gate.clone(),
+            transfer: transfer.clone(),
+            link_monitor: link_monitor.clone(),
+            retention: retention.clone(),
+            apply_progress,
+        }
+    }
+
     /// Runs the leader's periodic tasks whenever this member leads, until Raft stops. Calls
-    /// `on_step_down` when it steps down, which [`Consensus::follow_role`] does not see.
-    pub async fn lead(&self, on_step_down: &(dyn Fn() + Sync)) {
-        let mut roles = self.watch_role();
+    /// `on_step_down` when it steps down, which [`StatusReader::follow_role`] does not see.
+    pub(in crate::raft) async fn lead(&self, on_step_down: &(dyn Fn() + Sync)) {
+        let mut roles = self.status.watch_role();
         loop {
-            while let Some(term) = self.elected_term() {
+            while let Some(term) = self.status.elected_term() {
                 self.reset_contacts(term);
                 let leading = async {
-                    let (heartbeats, links) =
-                        (self.send_heartbeats(term), self.monitor_links(term).map(|()| None));
+                    let (heartbeats, links) = (
+                        self.send_heartbeats(term),
+                        self.link_monitor.monitor_links(term).map(|()| None),
+                    );
                     let exit = select(pin!(heartbeats), pin!(links)).await.factor_first().0;
                     if let Some(exit) = exit {
                         self.end_leadership(term, exit, on_step_down).await;
                     }
                 };
-                self.run_during_term(term, leading).await;
+                self.status.run_during_term(term, leading).await;
                 let mut state = self.context.state();
                 state.followers.set_quorum_status(Duration::ZERO, false);
                 state.read_confirmations.end_term(term);
@@ -54,39 +102,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         context.state().followers.contacts.clear();
         let last = context.log.last_log_id();
         let (Some(last), vote) = (last, Vote::new_committed(term, self.local_id)) else { return };
-        for id in self.voters().into_iter().filter(|id| *id != self.local_id) {
+        for id in self.context.voters().into_iter().filter(|id| *id != self.local_id) {
             if context.state().ack_tracker.last_acked(id, vote) < Some(last) {
                 let now = context.now();
                 context.peer(id).with_contact(|it| it.store_time.record_sent(last.index, now));
             }
         }
-    }
-
-    /// Runs `work` until it completes, or until this member is no longer openraft's leader in
-    /// `term`.
-    pub(super) async fn run_during_term(&self, term: u64, work: impl Future<Output = ()>) {
-        let mut roles = self.watch_role();
-        let ended = async {
-            while self.elected_term() == Some(term) {
-                if !roles.changed().await {
-                    // Raft has stopped, and the node will cancel this task.
-                    std::future::pending::<()>().await;
-                }
-            }
-        };
-        select(pin!(ended), pin!(work)).await;
-    }
-
-    /// The term in which this member is openraft's leader, whether it has stepped down or not.
-    pub(in crate::raft) fn elected_term(&self) -> Option<u64> {
-        let metrics = self.metrics.borrow_watched();
-        (metrics.state == ServerState::Leader).then_some(metrics.current_term)
-    }
-
-    /// Whether this member is the leader and has not stepped down.
-    pub(in crate::raft) fn is_active_leader(&self) -> bool {
-        self.elected_term()
-            .is_some_and(|term| !self.context.state().followers.has_stepped_down(term))
     }
 
     /// Sends heartbeats until the term ends, or until this member has to give up its leadership.
@@ -96,7 +117,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         loop {
             let former = context.now();
             R::sleep(timeouts.heartbeat).await;
-            if self.elected_term() != Some(term) {
+            if self.status.elected_term() != Some(term) {
                 return None;
             }
             self.log_late_heartbeat(timeouts.heartbeat, context.since(former));
@@ -111,13 +132,13 @@ impl<R: AsyncRuntime> Consensus<R> {
             let apply_stall =
                 is_apply_stalled.then_some(ApplyStall { grace_period: apply.grace_period });
             former_progress = progress;
-            let (quorum, _) = self.quorum_status();
+            let (quorum, _) = self.context.quorum_status();
             context
                 .state()
                 .followers
                 .set_quorum_status(quorum.overdue_for, quorum.one_way_peers > 0);
             if context.options.keeps_log_for_lagging {
-                let first = self.first_needed_index();
+                let first = self.retention.first_needed_index();
                 context.state().keep_from = first;
             }
 
@@ -129,61 +150,42 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Returns the quorum's status, and the other voters sorted by how overdue their responses are.
-    pub(super) fn quorum_status(&self) -> (QuorumStatus, Vec<(u64, FollowerContact)>) {
-        let (now, timeouts, voters) = (self.context.now(), &self.context.timeouts, self.voters());
-        let followers = &mut self.context.state().followers;
-        let others = voters.iter().copied().filter(|id| *id != self.local_id);
-        let mut others: Vec<_> =
-            others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
-        others.sort_by_key(|(_, contact)| contact.overdue_for(now));
-        (QuorumStatus::from_contacts(voters.len(), &others, now, timeouts), others)
-    }
-
-    /// On the leader: the other voter with the most complete log, preferring voters that respond.
-    pub(super) fn successor(&self) -> Option<u64> {
-        let status = Some(self.status()).filter(|status| status.is_leader)?;
-        let rank = |(id, contact): &(u64, FollowerContact)| {
-            let responses =
-                contact.overdue_for(self.context.now()) < self.context.timeouts.election;
-            (responses, status.matched.get(id).copied(), contact.last_heard)
-        };
-        self.quorum_status().1.into_iter().max_by_key(rank).map(|(id, _)| id)
-    }
-
     /// Transfers leadership or steps down, as `exit` says. Returns when this member is no longer
     /// openraft's leader in `term`.
     async fn end_leadership(&self, term: u64, exit: LeaderExit, on_step_down: &(dyn Fn() + Sync)) {
         let (LeaderExit::Transfer(reason) | LeaderExit::StepDown(reason)) = exit;
         crate::log!(warn, "{:x} stepped down to follower since {reason}", self.local_id);
         let _paused = self.write_gate.pause();
-        if let (LeaderExit::Transfer(_), Some(successor)) = (exit, self.successor()) {
-            self.send_transfer_request(term, successor, self.context.log.last_log_id()).await;
+        if let (LeaderExit::Transfer(_), Some(successor)) = (exit, self.transfer.successor()) {
+            self.transfer
+                .send_transfer_request(term, successor, self.context.log.last_log_id())
+                .await;
         }
         self.context.state().followers.step_down(term);
         self.context.state().read_confirmations.end_term(term);
         on_step_down();
-        while self.elected_term() == Some(term) {
+        while self.status.elected_term() == Some(term) {
             // This member may have the longest log, so it must be able to campaign again.
             if self.context.log.stalled_for().is_zero() && self.reaches_majority().await {
                 // Leaving uses up the next term. If any voter can win it, let them try first.
                 if self.is_log_on_all_voters() {
                     R::sleep(self.context.timeouts.campaign.end).await;
                 }
-                self.leave_stepped_down_term().await;
+                self.workarounds.leave_stepped_down_term().await;
             }
             R::sleep(self.context.timeouts.resend).await;
         }
     }
 
     fn is_log_on_all_voters(&self) -> bool {
-        let (status, last) = (self.status(), self.context.log.last_log_id().map(|it| it.index));
+        let (status, last) =
+            (self.status.status(), self.context.log.last_log_id().map(|it| it.index));
         let mut others = status.voters.iter().filter(|id| **id != self.local_id);
         others.all(|id| status.matched.get(id).copied() == last)
     }
 
     async fn reaches_majority(&self) -> bool {
-        let (QuorumStatus { required_peers, .. }, others) = self.quorum_status();
+        let (QuorumStatus { required_peers, .. }, others) = self.context.quorum_status();
         let probe = |id: u64| self.context.peer(id).probe();
         let mut responses: FuturesUnordered<_> =
             others.into_iter().map(|(id, _)| id).map(probe).collect();
@@ -194,12 +196,6 @@ impl<R: AsyncRuntime> Consensus<R> {
             missing -= usize::from(has_responded);
         }
         missing == 0
-    }
-
-    /// Makes a leader that has stepped down a follower in openraft too.
-    pub(super) async fn leave_stepped_down_term(&self) {
-        let Some(term) = self.elected_term().filter(|_| !self.is_active_leader()) else { return };
-        self.enter_term_without_voting(term + 1).await;
     }
 
     /// Logs a warning if the time between two heartbeats, `after`, exceeds twice the `interval`,
@@ -223,5 +219,23 @@ impl<R: AsyncRuntime> Consensus<R> {
                  likely from slow disk"
             );
         }
+    }
+
+    /// Sets whether this member, as the leader, tells its followers that it cannot commit.
+    pub(in crate::raft) fn set_commit_stalled(&self, is_stalled: bool) {
+        self.context.state().followers.is_commit_stalled = is_stalled;
+    }
+}
+
+impl<R: AsyncRuntime> Context<R> {
+    /// Returns the quorum's status, and the other voters sorted by how overdue their responses are.
+    pub(super) fn quorum_status(&self) -> (QuorumStatus, Vec<(u64, FollowerContact)>) {
+        let (now, timeouts, voters) = (self.now(), &self.timeouts, self.voters());
+        let followers = &mut self.state().followers;
+        let others = voters.iter().copied().filter(|id| *id != self.host.identity.member_id);
+        let mut others: Vec<_> =
+            others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
+        others.sort_by_key(|(_, contact)| contact.overdue_for(now));
+        (QuorumStatus::from_contacts(voters.len(), &others, now, timeouts), others)
     }
 }

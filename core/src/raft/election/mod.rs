@@ -8,17 +8,17 @@
 //! | leader | [`health`], [`link_speed`] | [`leader`], [`compare_links`], [`transfer`] |
 
 pub(super) mod ballot;
-mod candidate;
-mod compare_links;
-mod compare_logs;
+pub(super) mod candidate;
+pub(super) mod compare_links;
+pub(super) mod compare_logs;
 pub(super) mod copy;
-mod failover;
+pub(super) mod failover;
 mod health;
-mod leader;
+pub(super) mod leader;
 pub(super) mod link_speed;
 pub(super) mod recovery;
 mod rejection;
 pub(super) mod timer;
-mod transfer;
-mod voter;
+pub(super) mod transfer;
+pub(super) mod voter;
 pub(super) mod write_gate;

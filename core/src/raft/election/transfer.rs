@@ -3,6 +3,7 @@
 //! openraft's leader cannot continue after a failed transfer: it stops heartbeats, reads and writes
 //! for the rest of the term. So Coracle uses openraft only on the successor's side.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -11,21 +12,50 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
+use super::write_gate::WriteGate;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
+use crate::raft::PeerError;
+use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
+use crate::raft::handles::{Handles, Openraft};
 use crate::raft::hedge::hedged_request;
 use crate::raft::replication::append::AppendOutcome;
+use crate::raft::replication::followers::FollowerContact;
 use crate::raft::runtime;
-use crate::raft::types::{LogId, NO_MEMBER, Vote};
-use crate::raft::{Consensus, PeerError};
+use crate::raft::status::StatusReader;
+use crate::raft::types::{LogId, Metrics, NO_MEMBER, Vote};
+use crate::raft::workarounds::Workarounds;
 use crate::trace::{Event, Note};
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Both sides of a leadership transfer.
+pub(in crate::raft) struct LeadershipTransfer<R: AsyncRuntime> {
+    local_id: u64,
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    status: Arc<StatusReader<R>>,
+    workarounds: Arc<Workarounds<R>>,
+    write_gate: Arc<WriteGate>,
+}
+
+impl<R: AsyncRuntime> LeadershipTransfer<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>) -> Self {
+        LeadershipTransfer {
+            local_id: handles.context.host.identity.member_id,
+            raft: handles.raft.clone(),
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            status: handles.status.clone(),
+            workarounds: handles.workarounds.clone(),
+            write_gate: handles.write_gate.clone(),
+        }
+    }
+
     /// Tries each of `successors` once, in the order in which they become ready. Returns when the
     /// term has ended or all have failed. The caller applies the timeout.
-    pub async fn transfer_leadership(&self, mut successors: Vec<u64>) {
-        let Some(term) = self.elected_term() else { return };
+    pub(in crate::raft) async fn transfer_leadership(&self, mut successors: Vec<u64>) {
+        let Some(term) = self.status.elected_term() else { return };
         let attempts = async {
             while !successors.is_empty() {
                 let ready = |id| self.wait_until_ready(term, id).boxed();
@@ -37,7 +67,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
             }
         };
-        self.run_during_term(term, attempts).await;
+        self.status.run_during_term(term, attempts).await;
     }
 
     /// Waits until `successor` responds and has caught up, and no other transfer is in progress.
@@ -118,7 +148,10 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Handles a leader's request to transfer leadership to this member.
-    pub async fn accept_leadership(&self, message: pb::TransferLeader) -> Result<(), PeerError> {
+    pub(in crate::raft) async fn accept_leadership(
+        &self,
+        message: pb::TransferLeader,
+    ) -> Result<(), PeerError> {
         self.context.host.trace.emit(|| Event::Note(Note::AskedToLead));
         let request = TransferLeaderRequest::new(
             message.from.ok_or(Malformed("leadership transfer without a vote"))?.into(),
@@ -131,10 +164,21 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Steps down into `term`, and transfers leadership to this member itself, so that its
     /// followers vote at once. Raft lets a candidate choose any higher term.
-    pub async fn campaign_after(&self, term: u64) {
-        self.enter_term_without_voting(term).await;
+    pub(in crate::raft) async fn campaign_after(&self, term: u64) {
+        self.workarounds.enter_term_without_voting(term).await;
         let request = TransferLeaderRequest::new(Vote::new(term, NO_MEMBER), self.local_id, None);
         // openraft ignores the request if this member has voted since.
         _ = self.raft.handle_transfer_leader(request).await;
+    }
+
+    /// On the leader: the other voter with the most complete log, preferring voters that respond.
+    pub(super) fn successor(&self) -> Option<u64> {
+        let status = Some(self.status.status()).filter(|status| status.is_leader)?;
+        let rank = |(id, contact): &(u64, FollowerContact)| {
+            let responses =
+                contact.overdue_for(self.context.now()) < self.context.timeouts.election;
+            (responses, status.matched.get(id).copied(), contact.last_heard)
+        };
+        self.context.quorum_status().1.into_iter().max_by_key(rank).map(|(id, _)| id)
     }
 }

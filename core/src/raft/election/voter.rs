@@ -1,17 +1,24 @@
 //! Handles vote and pre-vote requests.
 
+use std::sync::Arc;
+
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteResponse;
 
+use super::compare_logs::LogComparison;
+use super::failover::FastFailover;
 use super::rejection::VoterState;
 use super::timer::PendingVote;
 use crate::api::coraclepb as pb;
+use crate::raft::PeerError;
 use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
+use crate::raft::handles::Handles;
+use crate::raft::status::StatusReader;
 use crate::raft::storage::log::VoteWrite;
-use crate::raft::types::{LogId, TypeConfig};
-use crate::raft::{Consensus, PeerError};
+use crate::raft::types::{LogId, Metrics, TypeConfig};
+use crate::raft::workarounds::Workarounds;
 use crate::trace::{Event, Note, VoteRejection};
 
 const MISSING_VOTE_ERROR: Malformed = Malformed("a vote request without a vote");
@@ -29,20 +36,54 @@ impl<R: AsyncRuntime> Drop for CampaignDelayGuard<'_, R> {
     }
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Grants and rejects votes and pre-votes (rules 4 to 8).
+pub(in crate::raft) struct Voter<R: AsyncRuntime> {
+    local_id: u64,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    status: Arc<StatusReader<R>>,
+    workarounds: Arc<Workarounds<R>>,
+    log_comparison: Arc<LogComparison<R>>,
+    failover: Arc<FastFailover<R>>,
+}
+
+impl<R: AsyncRuntime> Voter<R> {
+    pub(in crate::raft) fn new(
+        handles: &Handles<R>,
+        log_comparison: &Arc<LogComparison<R>>,
+        failover: &Arc<FastFailover<R>>,
+    ) -> Self {
+        Voter {
+            local_id: handles.context.host.identity.member_id,
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            status: handles.status.clone(),
+            workarounds: handles.workarounds.clone(),
+            log_comparison: log_comparison.clone(),
+            failover: failover.clone(),
+        }
+    }
+
     /// Handles a candidate's vote request.
-    pub async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+    pub(in crate::raft) async fn vote(
+        &self,
+        request: pb::VoteRequest,
+    ) -> Result<pb::VoteResponse, PeerError> {
         let (context, vote) = (&self.context, request.vote.ok_or(MISSING_VOTE_ERROR)?);
         if request.leadership_transfer {
             context.check_may_follow(None)?;
-            self.recover_term(&vote).await;
+            self.log_comparison.recover_term(&vote).await;
         } else if let Some(reason) = self.check_vote(&request).await {
             self.trace_rejection(&request, false, reason);
-            return Ok(pb::VoteResponse { vote: Some(self.current_vote()), ..Default::default() });
+            return Ok(pb::VoteResponse {
+                vote: Some(self.status.current_vote()),
+                ..Default::default()
+            });
         }
         let _pending = self.delay_campaigns(&request);
         let begun = context.now();
-        let response = self.vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
+        let response =
+            self.workarounds.vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
         let response = vote_response(response.await?);
         if response.granted {
             assert_eq!(response.vote, Some(vote), "a granted vote is this member's vote");
@@ -51,7 +92,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             self.trace_rejection(
                 &request,
                 false,
-                self.voter_state().rejection_reason(&request, &response),
+                self.state().rejection_reason(&request, &response),
             );
             self.record_disruptive_campaign(&request, &response);
             let timer = &mut context.state().timer;
@@ -65,7 +106,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn delay_campaigns(&self, request: &pb::VoteRequest) -> Option<CampaignDelayGuard<'_, R>> {
         let (context, vote) = (&*self.context, request.vote?);
         let vote = PendingVote { term: vote.term, candidate: vote.node_id };
-        let may_be_granted = vote.term > self.term()
+        let may_be_granted = vote.term > self.status.term()
             && request.last_log_id.map(LogId::from) >= context.log.last_log_id();
         let holds = may_be_granted && context.state().pending_votes.insert(vote);
         holds.then(|| CampaignDelayGuard { context, vote })
@@ -87,44 +128,48 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Applies rules 5, 8 and 4 to a vote request. Returns the reason if they reject it.
     async fn check_vote(&self, request: &pb::VoteRequest) -> Option<VoteRejection> {
-        if self.voter_state().has_lease_promise {
+        if self.state().has_lease_promise {
             return Some(VoteRejection::KeepsPromise);
         }
         if !self.context.may_elect(request).await {
             return Some(VoteRejection::MayLackEntries);
         }
-        self.recover_term(&request.vote.unwrap_or_default()).await;
+        self.log_comparison.recover_term(&request.vote.unwrap_or_default()).await;
         // Nothing may be awaited between this check and the vote: a heartbeat that is acknowledged
         // in between would renew the leader's lease.
-        let leader = self.current_vote().node_id;
-        self.voter_state().has_leader_contact.then_some(VoteRejection::HearsLeader { leader })
+        let leader = self.status.current_vote().node_id;
+        self.state().has_leader_contact.then_some(VoteRejection::HearsLeader { leader })
     }
 
     /// Handles a pre-vote, with which a member checks whether it would win an election. Term and
     /// vote do not change.
-    pub async fn pre_vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+    pub(in crate::raft) async fn pre_vote(
+        &self,
+        request: pb::VoteRequest,
+    ) -> Result<pb::VoteResponse, PeerError> {
         if request.leader_ended {
             self.wait_for_leader_exit().await;
         }
-        let (vote, mut voter) = (request.vote.ok_or(MISSING_VOTE_ERROR)?, self.voter_state());
-        let response =
-            self.pre_vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
+        let (vote, mut voter) = (request.vote.ok_or(MISSING_VOTE_ERROR)?, self.state());
+        let response = self
+            .workarounds
+            .pre_vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
         let mut response = vote_response(response.await?);
         // This member may have started to campaign in the meantime.
-        voter.is_campaigning = self.voter_state().is_campaigning;
+        voter.is_campaigning = self.state().is_campaigning;
         let rejection = match voter.check_pre_vote(&request, &response) {
             None if self.vetoes_pre_vote(&request).await => Some(VoteRejection::MayLackEntries),
             rejection => rejection,
         };
         if let Some(reason) = rejection {
             if request.leader_ended && matches!(reason, VoteRejection::OlderLog { .. }) {
-                self.retry_failover();
+                self.failover.retry_failover();
             }
             // The sender has an older log, so cannot win, and has missed this member's campaign.
             // Drop the backoff for the slow vote write (rule 22), which would only delay the next
             // campaign.
             if matches!(reason, VoteRejection::OlderLog { .. })
-                && self.current_vote().node_id == self.local_id
+                && self.status.current_vote().node_id == self.local_id
                 && !self.context.state().ballot.has_granted(vote.node_id)
             {
                 self.context.log.reset_vote_write();
@@ -160,9 +205,11 @@ impl<R: AsyncRuntime> Consensus<R> {
             && !self.context.may_elect(request).await
     }
 
-    pub(super) fn voter_state(&self) -> VoterState {
+    /// The facts on which this member's votes depend, at this moment.
+    pub(super) fn state(&self) -> VoterState {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
-        let (now, term, leads) = (context.now(), self.term(), self.is_active_leader());
+        let (now, term, leads) =
+            (context.now(), self.status.term(), self.status.is_active_leader());
         let is_voting = matches!(context.log.vote_write(), VoteWrite::Pending);
         let state = context.state();
         VoterState {
@@ -183,11 +230,21 @@ impl<R: AsyncRuntime> Consensus<R> {
             info,
             "{own:x} rejected {kind} from {:x} at term {}",
             vote.node_id,
-            self.term()
+            self.status.term()
         );
         let note =
             Note::VoteRefused { candidate: vote.node_id, term: vote.term, pre_vote, why: reason };
         self.context.host.trace.emit(|| Event::Note(note));
+    }
+
+    /// When a candidate reports that the leader has exited, waits briefly until this member detects
+    /// the exit too. Rejecting the candidate would force another campaign.
+    async fn wait_for_leader_exit(&self) {
+        let mut exited = self.failover.watch_leader_exit();
+        if self.state().has_leader_contact && !self.status.is_active_leader() {
+            // If the exit is not detected in time, rule 4 rejects the candidate.
+            let _ = R::timeout(self.context.timeouts.exit_detection_wait, exited.changed()).await;
+        }
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) mod only_voter;
 pub(super) mod pacing;
 pub(super) mod pipeline;
 pub(super) mod reads;
-mod receive;
+pub(super) mod receive;
 pub(super) mod snapshot;
 pub(super) mod store_time;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! closely, the next entries carry the commit index anyway, so a notice is deferred to piggyback on
 //! them.
 
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -11,7 +12,9 @@ use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
 
 use super::append::AppendMessage;
-use crate::raft::Consensus;
+use crate::raft::context::Context;
+use crate::raft::handles::Handles;
+use crate::raft::status::StatusReader;
 
 /// Decides whether to defer the commit notices for one member. Times are on the host's clock.
 #[derive(Clone, Copy, Default)]
@@ -63,10 +66,20 @@ impl NoticePolicy {
     }
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Overrides the deferral of commit notices for members that wait for them.
+pub(in crate::raft) struct CommitNotices<R: AsyncRuntime> {
+    context: Arc<Context<R>>,
+    status: Arc<StatusReader<R>>,
+}
+
+impl<R: AsyncRuntime> CommitNotices<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>) -> Self {
+        CommitNotices { context: handles.context.clone(), status: handles.status.clone() }
+    }
+
     /// On the leader: sends entries and commit notices to `member` immediately, because it has a
     /// client waiting for a commit.
-    pub fn expedite_notices(&self, member: u64) {
+    pub(in crate::raft) fn expedite_notices(&self, member: u64) {
         let context = &self.context;
         let until = context.now() + context.timeouts.heartbeat;
         let is_deferred = {
@@ -77,8 +90,8 @@ impl<R: AsyncRuntime> Consensus<R> {
                 .get_mut(&member)
                 .is_some_and(|contact| contact.notice_policy.expedite_until(until))
         };
-        if is_deferred && let Some(term) = self.elected_term() {
-            self.send_heartbeat(member, term);
+        if is_deferred && let Some(term) = self.status.elected_term() {
+            self.context.send_heartbeat(member, term);
         }
     }
 }

@@ -1,11 +1,16 @@
 //! ReadIndex: the log index that a linearizable read must wait for (rules 15 to 17).
 
+use std::sync::Arc;
+
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::confirmations::is_majority;
-use crate::raft::types::{LogId, Vote};
-use crate::raft::{Consensus, ProposeError};
+use crate::raft::ProposeError;
+use crate::raft::context::Context;
+use crate::raft::handles::Handles;
+use crate::raft::types::{LogId, Metrics, Vote};
+use crate::raft::workarounds::Workarounds;
 
 /// Evidence that can confirm leadership without further messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,16 +18,36 @@ pub struct LeadershipEvidence {
     /// Whether the leader lease may be used. The read is then linearizable only if the clocks of
     /// all members run at the same speed.
     pub lease: bool,
-    /// The ID of the follower at which the read began, and its [`Consensus::term_following`] after
+    /// The ID of the follower at which the read began, and its [`Reads::term_following`] after
     /// the read began.
     pub follower: Option<(u64, u64)>,
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Decides when a linearizable read may be served.
+pub(in crate::raft) struct Reads<R: AsyncRuntime> {
+    local_id: u64,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    workarounds: Arc<Workarounds<R>>,
+}
+
+impl<R: AsyncRuntime> Reads<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>) -> Self {
+        Reads {
+            local_id: handles.context.host.identity.member_id,
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            workarounds: handles.workarounds.clone(),
+        }
+    }
+
     /// Confirms that this member leads; returns the index that must be applied before a
     /// linearizable read that began before this call.
-    pub async fn read_index(&self, evidence: LeadershipEvidence) -> Result<u64, ProposeError> {
-        let LogId { leader_id, index } = self.unconfirmed_read_index().await?;
+    pub(in crate::raft) async fn read_index(
+        &self,
+        evidence: LeadershipEvidence,
+    ) -> Result<u64, ProposeError> {
+        let LogId { leader_id, index } = self.workarounds.unconfirmed_read_index().await?;
         let (context, term) = (&self.context, leader_id.term);
         let (membership, is_settled) = {
             let metrics = self.metrics.borrow_watched();
@@ -46,7 +71,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             state.read_confirmations.begin_read(term, membership.clone(), now)
         };
         for voter in membership.membership().voter_ids().filter(|id| *id != self.local_id) {
-            self.send_heartbeat(voter, term);
+            self.context.send_heartbeat(voter, term);
         }
         // Allow two round trips: if these heartbeats are lost, only the regular heartbeat after the
         // one in flight can confirm the read.
@@ -54,24 +79,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         if matches!(confirmed, Ok(Ok(()))) { Ok(index) } else { Err(ProposeError::NotAccepted) }
     }
 
-    /// Sends a heartbeat now. openraft would first wait for the response to its previous one.
-    pub(super) fn send_heartbeat(&self, voter: u64, term: u64) {
-        if !self.context.state().read_confirmations.begin_heartbeat(voter) {
-            return;
-        }
-        let peer = self.context.peer(voter);
-        drop(R::spawn(async move {
-            let limit = peer.context.timeouts.longest_round_trip;
-            // The result is ignored: `append` records the confirmation itself, and openraft learns
-            // of conflicts and higher terms from its own heartbeats.
-            let _ = peer.clone().append(peer.empty_append(term), limit).await;
-            peer.context.state().read_confirmations.end_heartbeat(voter);
-        }));
-    }
-
     /// The term in which this member currently follows `leader`; `None` if it does not, or while
     /// its disk may have been rolled back and so may lack a later vote.
-    pub fn term_following(&self, leader: u64) -> Option<u64> {
+    pub(in crate::raft) fn term_following(&self, leader: u64) -> Option<u64> {
         // A vote reaches the log before it is sent, but may reach openraft's metrics later.
         let Vote { leader_id, committed } = self.context.log.hard_state().0?;
         let is_intact = self.context.state().recovery.has_all_committed_entries();
@@ -80,18 +90,35 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Whether a linearizable read needs no confirmation, because this member is the only voter and
     /// the state with everything up to `applied` has all acknowledged writes.
-    pub fn may_read_alone(&self, applied: u64) -> bool {
+    pub(in crate::raft) fn may_read_alone(&self, applied: u64) -> bool {
         self.context.log.only_voter().may_read(applied)
     }
 
     /// Enables reads without a quorum if this member is the only voter. Called after
-    /// [`Consensus::read_index`], once that index is applied.
-    pub fn record_read_confirmed(&self) {
+    /// [`Reads::read_index`], once that index is applied.
+    pub(in crate::raft) fn record_read_confirmed(&self) {
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
         if membership.membership().voter_ids().eq([self.local_id]) {
             let index = membership.log_id().map_or(0, |log_id| log_id.index);
             self.context.log.only_voter().confirm(index);
         }
+    }
+}
+
+impl<R: AsyncRuntime> Context<R> {
+    /// Sends a heartbeat now. openraft would first wait for the response to its previous one.
+    pub(super) fn send_heartbeat(self: &Arc<Self>, voter: u64, term: u64) {
+        if !self.state().read_confirmations.begin_heartbeat(voter) {
+            return;
+        }
+        let peer = self.peer(voter);
+        drop(R::spawn(async move {
+            let limit = peer.context.timeouts.longest_round_trip;
+            // The result is ignored: `append` records the confirmation itself, and openraft learns
+            // of conflicts and higher terms from its own heartbeats.
+            let _ = peer.clone().append(peer.empty_append(term), limit).await;
+            peer.context.state().read_confirmations.end_heartbeat(voter);
+        }));
     }
 }

@@ -1,5 +1,6 @@
 //! The follower's side: stores the entries and snapshots that a leader sends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -10,15 +11,41 @@ use openraft::storage::{Snapshot, SnapshotMeta};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::backend::Restorer;
+use crate::raft::PeerError;
+use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
+use crate::raft::election::compare_logs::LogComparison;
 use crate::raft::election::recovery::covers_commit_index;
+use crate::raft::handles::{Handles, Openraft};
+use crate::raft::status::StatusReader;
 use crate::raft::storage::snapshot::RaftSnapshot;
-use crate::raft::types::{Entry, LogId, StoredMembership, TypeConfig, Vote};
-use crate::raft::{Consensus, PeerError};
+use crate::raft::types::{Entry, LogId, Metrics, StoredMembership, TypeConfig, Vote};
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Handles a leader's messages.
+pub(in crate::raft) struct Follower<R: AsyncRuntime> {
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    status: Arc<StatusReader<R>>,
+    log_comparison: Arc<LogComparison<R>>,
+}
+
+impl<R: AsyncRuntime> Follower<R> {
+    pub(in crate::raft) fn new(
+        handles: &Handles<R>,
+        log_comparison: &Arc<LogComparison<R>>,
+    ) -> Self {
+        Follower {
+            raft: handles.raft.clone(),
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            status: handles.status.clone(),
+            log_comparison: log_comparison.clone(),
+        }
+    }
+
     /// Handles entries or a heartbeat from a leader.
-    pub async fn append_entries(
+    pub(in crate::raft) async fn append_entries(
         &self,
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
@@ -36,7 +63,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             message.entries.into_iter().map(Entry::try_from).collect();
         let vote: Vote = message.vote.ok_or(Malformed("append entries without a vote"))?.into();
         // Reset the election timer now, however long storing the entries takes.
-        if vote.leader_id.term >= self.term() {
+        if vote.leader_id.term >= self.status.term() {
             context.state().timer.record_leader_contact(
                 vote.leader_id.voted_for,
                 vote.leader_id.term,
@@ -44,7 +71,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             );
         }
         if !context.state().recovery.has_all_committed_entries() {
-            Box::pin(self.recover_term(&vote.into())).await;
+            Box::pin(self.log_comparison.recover_term(&vote.into())).await;
         }
         // Reject the message if the disk hangs; otherwise the leader's retries would pile up in
         // memory.
@@ -98,7 +125,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Whether the apply backlog is too large to accept entries (rule 21). Unapplied entries cannot
     /// be purged, so a large log lowers the limit.
     fn is_backlogged(&self) -> bool {
-        let (options, backlog) = (&self.context.options, self.backlog());
+        let (options, backlog) = (&self.context.options, self.status.backlog());
         let is_log_large = || {
             let limit = options.catchup_log_bytes + self.context.state().purge_plan.kept_bytes;
             self.context.log.size().is_ok_and(|(_, bytes)| bytes > limit)
@@ -116,7 +143,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Installs a received snapshot after its last chunk; returns this member's vote.
-    pub async fn install_received(
+    pub(in crate::raft) async fn install_received(
         &self,
         last: pb::SnapshotChunk,
         received: Restorer,
@@ -128,7 +155,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             last_membership: StoredMembership::try_from(membership)?,
         };
         self.context.check_may_follow(None)?;
-        self.recover_term(&vote.into()).await;
+        self.log_comparison.recover_term(&vote.into()).await;
         let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
         let result = self.raft.install_full_snapshot(vote, snapshot).await;
         result.map(|result| result.vote.into()).map_err(PeerError::failed)

@@ -79,7 +79,7 @@ fn count_requests<F: Future<Output = ()>>(
     members.set_seeds(vec![member], true);
     let requests = Arc::new(AtomicU64::new(0));
     let clock = executor.clone();
-    let model = Cluster::new(1).raft(1).context.clone();
+    let model = Cluster::new(1).raft(1).handles.context.clone();
     let options = ConsensusOptions {
         is_copy: false,
         commit_apply_gap: crate::limits::MAX_COMMIT_APPLY_GAP,

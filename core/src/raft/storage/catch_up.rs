@@ -6,10 +6,13 @@
 //! when the lagging member returns.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use openraft::AsyncRuntime;
 
-use crate::raft::consensus::Consensus;
+use crate::raft::context::Context;
+use crate::raft::handles::Handles;
+use crate::raft::status::StatusReader;
 
 /// Maximum number of entries kept for lagging members. Each entry takes 32 bytes of memory.
 const MAX_RETAINED_ENTRIES: u64 = 4_000_000;
@@ -43,7 +46,17 @@ impl LogSpace {
     }
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Determines which entries to retain for lagging members.
+pub(in crate::raft) struct CatchUpRetention<R: AsyncRuntime> {
+    context: Arc<Context<R>>,
+    status: Arc<StatusReader<R>>,
+}
+
+impl<R: AsyncRuntime> CatchUpRetention<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>) -> Self {
+        CatchUpRetention { context: handles.context.clone(), status: handles.status.clone() }
+    }
+
     /// On the leader: the first entry in the log that another member may lack.
     pub(in crate::raft) fn first_needed_index(&self) -> Option<u64> {
         self.first_needed_index_from(self.context.log.first_index())
@@ -53,7 +66,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub(super) fn first_index_for_catch_up(&self, room: &LogSpace) -> Option<u64> {
         let log = &self.context.log;
         let oldest = self.first_index_within_limits(room.snapshot, room);
-        if self.status().is_leader {
+        if self.status.status().is_leader {
             return self.first_needed_index_from(oldest.max(log.first_index()));
         }
         self.context.state().keep_from.map(|first| first.max(oldest))
@@ -69,12 +82,6 @@ impl<R: AsyncRuntime> Consensus<R> {
         by_bytes.unwrap_or(0).max(last.saturating_sub(MAX_RETAINED_ENTRIES))
     }
 
-    #[cfg(test)]
-    pub(crate) fn log_length(&self) -> u64 {
-        let log = &self.context.log;
-        log.last_log_id().map_or(0, |last| last.index + 1) - log.first_index()
-    }
-
     /// The first entry that another member needs. Ignores members that need an entry before
     /// `oldest`, because they need a snapshot anyway.
     fn first_needed_index_from(&self, oldest: u64) -> Option<u64> {
@@ -86,7 +93,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// member, such as the former leader, has not responded yet, a new leader knows only that it
     /// has no entry of the current term.
     fn missing_entry_bounds(&self) -> Vec<RangeInclusive<u64>> {
-        let (status, own) = (self.status(), self.context.host.identity.member_id);
+        let (status, own) = (self.status.status(), self.context.host.identity.member_id);
         let term_start = self.context.log.last_before_term(status.term).map_or(0, |last| last + 1);
         let others = status.matched.iter().filter(|(id, _)| **id != own);
         let need = |(_, &matched)| match matched {

@@ -6,12 +6,17 @@
 //! server also retains entries for members that are down or lagging
 //! ([`catch_up`](super::catch_up)).
 
+use std::sync::Arc;
+
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
-use super::catch_up::LogSpace;
+use super::catch_up::{CatchUpRetention, LogSpace};
 use crate::humanize::humanize_bytes;
-use crate::raft::consensus::Consensus;
+use crate::raft::context::Context;
+use crate::raft::handles::{Handles, Openraft};
+use crate::raft::status::StatusReader;
+use crate::raft::types::Metrics;
 
 /// The minimum number of entries per purge, unless `snapshot_count` is lower.
 const MIN_PURGE_ENTRIES: u64 = 256;
@@ -19,7 +24,7 @@ const MIN_PURGE_ENTRIES: u64 = 256;
 /// snapshot would not help a member that has just received one.
 const MAX_LOG_TO_SNAPSHOT_RATIO: u64 = 2;
 
-/// What the last round of [`Consensus::purge_log`] has decided.
+/// What the last round of [`LogPurger::purge_log`] has decided.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct PurgePlan {
     /// The size of the entries that are retained only for other members.
@@ -29,11 +34,30 @@ pub(in crate::raft) struct PurgePlan {
     pub overdue_before: u64,
 }
 
-impl<R: AsyncRuntime> Consensus<R> {
+/// Triggers Raft snapshots, and purges the entries that nobody needs.
+pub(in crate::raft) struct LogPurger<R: AsyncRuntime> {
+    raft: Openraft<R>,
+    context: Arc<Context<R>>,
+    metrics: Metrics<R>,
+    status: Arc<StatusReader<R>>,
+    retention: Arc<CatchUpRetention<R>>,
+}
+
+impl<R: AsyncRuntime> LogPurger<R> {
+    pub(in crate::raft) fn new(handles: &Handles<R>, retention: &Arc<CatchUpRetention<R>>) -> Self {
+        LogPurger {
+            raft: handles.raft.clone(),
+            context: handles.context.clone(),
+            metrics: handles.metrics.clone(),
+            status: handles.status.clone(),
+            retention: retention.clone(),
+        }
+    }
+
     /// Purges after each snapshot, until Raft stops. `backlog` returns the first entry that a
     /// backup needs, and how many bytes may be kept for it. Without a `room`, no entries are kept
     /// for lagging members.
-    pub async fn purge_log(
+    pub(in crate::raft) async fn purge_log(
         &self,
         backlog: &(dyn Fn() -> Option<(u64, u64)> + Sync),
         room: &(dyn Fn() -> Option<LogSpace> + Sync),
@@ -91,7 +115,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Triggers a snapshot if the log has grown by `snapshot_log_bytes` since `written`, which is
     /// then updated. openraft only counts entries.
-    pub async fn snapshot_if_log_grew(&self, written: &mut u64) {
+    pub(in crate::raft) async fn snapshot_if_log_grew(&self, written: &mut u64) {
         let now = self.context.log.metrics().written_bytes;
         if now - *written >= self.context.options.snapshot_log_bytes {
             *written = now;
@@ -101,7 +125,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Removes all applied entries from the log. A member that lacks one then needs a snapshot.
-    pub async fn purge_applied(&self) {
+    pub(in crate::raft) async fn purge_applied(&self) {
         let Some(applied) = self.metrics.borrow_watched().last_applied else { return };
         // These fail only if Raft has stopped, which is reported elsewhere.
         let _ = self.raft.trigger().snapshot().await;
@@ -113,8 +137,8 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// The first entry that other members need; at most `wanted`.
     fn first_index_to_keep(&self, wanted: u64, room: Option<&LogSpace>) -> u64 {
-        let (status, now) = (self.status(), self.context.now());
-        let lagging = room.and_then(|room| self.first_index_for_catch_up(room));
+        let (status, now) = (self.status.status(), self.context.now());
+        let lagging = room.and_then(|room| self.retention.first_index_for_catch_up(room));
         let mut first = lagging.map_or(wanted, |first| first.min(wanted));
         let contacts = self.context.state().followers.contacts.clone();
         for (id, contact) in &contacts {
@@ -140,7 +164,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn is_log_full(&self, member: u64, needed: u64, room: Option<&LogSpace>) -> bool {
         let bytes = self.context.log.size().map_or(u64::MAX, |(_, bytes)| bytes);
         let fits = |room: &LogSpace| {
-            self.first_index_within_limits(room.snapshot * MAX_LOG_TO_SNAPSHOT_RATIO, room)
+            self.retention
+                .first_index_within_limits(room.snapshot * MAX_LOG_TO_SNAPSHOT_RATIO, room)
                 <= needed
         };
         let is_full = (bytes > self.context.options.catchup_log_bytes && !room.is_some_and(fits))

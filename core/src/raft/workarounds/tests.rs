@@ -9,7 +9,12 @@ use openraft::raft::AppendEntriesRequest;
 use super::*;
 use crate::api::coraclepb::peer_request::Request;
 use crate::node::tests::cluster::{Cluster, RunOnCluster};
+use crate::platform::step::{StepRuntime, Tag};
 use crate::sync::Mutex;
+
+fn workarounds(cluster: &Cluster, tag: Tag) -> &Workarounds<StepRuntime> {
+    &cluster.raft(tag).handles.workarounds
+}
 
 /// Returns a cluster, one of its followers, and the vote and last log ID of an up-to-date
 /// candidate.
@@ -17,15 +22,15 @@ fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
     let cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(1));
     let follower = cluster.others(cluster.leader())[0];
-    let raft = cluster.raft(follower);
-    let (vote, last) = (Vote::new(raft.term() + 1, 7), raft.context.log.hard_state().1);
+    let raft = workarounds(&cluster, follower);
+    let (vote, last) = (Vote::new(raft.status.term() + 1, 7), raft.context.log.hard_state().1);
     (cluster, follower, vote, last)
 }
 
 #[test]
 fn only_leadership_transfer_bypasses_lease_for_votes() {
     let (cluster, follower, vote, last) = follower_and_candidate();
-    let voter = cluster.raft(follower);
+    let voter = workarounds(&cluster, follower);
     assert!(
         !voter.raft.vote(VoteRequest::new(vote, last)).block_on(&cluster).unwrap().vote_granted
     );
@@ -36,7 +41,7 @@ fn only_leadership_transfer_bypasses_lease_for_votes() {
 #[test]
 fn openraft_rejects_all_pre_votes_during_leader_lease() {
     let (cluster, follower, vote, last) = follower_and_candidate();
-    let voter = cluster.raft(follower);
+    let voter = workarounds(&cluster, follower);
     let leadership_transfer_from = voter.context.log.hard_state().0;
     let transfer = VoteRequest { vote, last_log_id: last, leadership_transfer_from };
     assert!(!voter.raft.pre_vote(transfer).block_on(&cluster).unwrap().vote_granted);
@@ -47,7 +52,7 @@ fn openraft_rejects_all_pre_votes_during_leader_lease() {
 #[test]
 fn openraft_requests_pre_votes_only_after_lease_ends() {
     let (cluster, follower, ..) = follower_and_candidate();
-    let candidate = cluster.raft(follower);
+    let candidate = workarounds(&cluster, follower);
     cluster.drop_messages(|_| true);
     let sends_pre_vote = || {
         candidate.raft.trigger().elect(true).block_on(&cluster).unwrap();
@@ -62,18 +67,18 @@ fn openraft_requests_pre_votes_only_after_lease_ends() {
 #[test]
 fn openraft_advances_term_only_on_granted_vote() {
     let (cluster, _, vote, _) = follower_and_candidate();
-    let (leader, term) = (cluster.raft(cluster.leader()), vote.leader_id.term);
+    let (leader, term) = (workarounds(&cluster, cluster.leader()), vote.leader_id.term);
     leader.vote_ignoring_lease(vote, None).block_on(&cluster).unwrap();
-    assert_eq!((leader.term(), leader.is_active_leader()), (term - 1, true));
+    assert_eq!((leader.status.term(), leader.status.is_active_leader()), (term - 1, true));
     leader.enter_term_without_voting(term).block_on(&cluster);
-    assert_eq!((leader.term(), leader.is_active_leader()), (term, false));
-    assert_eq!(leader.current_vote().node_id, NO_MEMBER);
+    assert_eq!((leader.status.term(), leader.status.is_active_leader()), (term, false));
+    assert_eq!(leader.status.current_vote().node_id, NO_MEMBER);
 }
 
 #[test]
 fn entering_term_succeeds_despite_queued_leader_heartbeat() {
     let (cluster, follower, vote, last) = follower_and_candidate();
-    let (member, term) = (cluster.raft(follower), vote.leader_id.term);
+    let (member, term) = (workarounds(&cluster, follower), vote.leader_id.term);
     cluster.drop_messages(|_| true);
     let heartbeat_of = |term| {
         let vote = Vote::new_committed(term, 7);
@@ -94,10 +99,10 @@ fn entering_term_succeeds_despite_queued_leader_heartbeat() {
 #[test]
 fn unconfirmed_read_index_needs_no_heartbeat_round() {
     let (cluster, follower, _, last) = follower_and_candidate();
-    let leader = cluster.raft(cluster.leader());
+    let leader = workarounds(&cluster, cluster.leader());
     cluster.drop_messages(|_| true);
     assert_eq!(leader.unconfirmed_read_index().block_on(&cluster).ok(), last);
-    let rejected = cluster.raft(follower).unconfirmed_read_index().block_on(&cluster);
+    let rejected = workarounds(&cluster, follower).unconfirmed_read_index().block_on(&cluster);
     assert_eq!(rejected, Err(ProposeError::NotAccepted));
     let fresh_only = LinearizerOption::new(Some(Duration::ZERO), true);
     assert!(leader.raft.get_read_log_id(fresh_only).block_on(&cluster).is_err());
