@@ -60,7 +60,7 @@ function socketToken(headers, secret) {
   }
 }
 
-/** The head of a request (edge/src/http.rs). @param {Asked} request @param {string} secret */
+/** The head of a request (edge/src/request.rs). @param {Asked} request @param {string} secret */
 export function headOf(request, secret) {
   const { headers } = request;
   const url = new URL(request.url);

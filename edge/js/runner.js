@@ -31,7 +31,7 @@ import { load } from "./glue.js";
  */
 
 /**
- * @typedef {object} MemberSettings see edge/src/member.rs
+ * @typedef {object} MemberSettings see edge/src/settings.rs
  * @property {number} members
  * @property {number} number
  * @property {string} url

@@ -4,8 +4,8 @@ use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use subtle::ConstantTimeEq;
 
-use crate::http::RequestHead;
-use crate::member::Context;
+use crate::context::Context;
+use crate::request::RequestHead;
 
 /// The only path open to a caller without credentials while authentication is enabled.
 const AUTHENTICATE_PATH: &str = "/v3/auth/authenticate";

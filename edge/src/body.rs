@@ -14,8 +14,8 @@ use futures_util::StreamExt;
 
 use crate::budget::{Reservation, SMALL_BYTES};
 use crate::call_metrics::Call;
-use crate::http::with_timeout;
 use crate::memory::{CONVERSION_FACTOR, MemoryTracker};
+use crate::rpc::with_timeout;
 
 /// Maximum size of an encoded message, in bytes.
 const MESSAGE_MAX: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;

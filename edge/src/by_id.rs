@@ -7,7 +7,8 @@
 
 use coracle_core::error::{Code, Error};
 
-use crate::member::{Context, EdgeNode};
+use crate::context::Context;
+use crate::node::EdgeNode;
 use crate::usage;
 
 fn opened_by_id_error() -> Error {

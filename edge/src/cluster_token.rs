@@ -14,9 +14,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft_rt::AsyncRuntime;
 
-use crate::member::{Context, node_config};
+use crate::context::Context;
 use crate::peers::Content;
 use crate::platform::random;
+use crate::settings::node_config;
 
 const METADATA_KEY: &str = "cluster-token";
 /// The response of a member without a token.

@@ -9,7 +9,9 @@ use coracle_core::auth::Caller;
 use coracle_core::platform::step::StepRuntime;
 use openraft_rt::AsyncRuntime;
 
-use crate::member::{Context, EdgeNode};
+use crate::context::Context;
+use crate::node::EdgeNode;
+use crate::settings::Retention;
 
 const METADATA_KEY: &str = "compaction";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,14 +21,6 @@ const REVISION_INTERVAL_MS: u64 = 300_000;
 const PERIODIC_INTERVAL_MAX_MS: u64 = 3_600_000;
 /// How many times the revision is sampled within the retention period.
 const SAMPLES_PER_PERIOD: u64 = 10;
-
-/// How much history the store keeps.
-#[derive(Clone, Copy, Debug, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Retention {
-    Millis(u64),
-    Revisions(i64),
-}
 
 /// The persistent compaction schedule. Times are Unix milliseconds.
 #[derive(Clone, Default, PartialEq, serde::Deserialize, serde::Serialize)]

@@ -8,6 +8,8 @@
 //! After [`PageDisk::defer`], commits write nothing. The rows then keep the state of the last real
 //! commit, and the next real one writes all changes together.
 
+pub(crate) mod staging;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -17,8 +19,7 @@ use std::sync::{Arc, MutexGuard};
 use coracle_core::platform::{Disk, File};
 use coracle_core::sync::Mutex;
 
-use crate::metadata;
-use crate::restore::{files_to_keep, is_complete, is_staged};
+use self::staging::{files_to_keep, is_complete, is_staged};
 
 /// The size of a page in bytes, which is also the backend's page size.
 pub const PAGE_BYTES: usize = 4096;
@@ -82,6 +83,7 @@ pub struct PageDisk(Arc<Shared>);
 
 struct Shared {
     rows: Box<dyn RowStore>,
+    is_restored: bool,
     state: Mutex<State>,
 }
 
@@ -182,12 +184,10 @@ impl PageDisk {
     pub fn open(rows: Box<dyn RowStore>) -> PageDisk {
         let found = rows.files();
         let names: Vec<String> = found.iter().map(|file| file.name.clone()).collect();
-        if is_complete(&found) {
-            metadata::reset_after_restore(&*rows);
-        }
+        let is_restored = is_complete(&found);
         let mut files = files_to_keep(found);
         files.sort_by_key(|file| file.number);
-        let shared = Arc::new(Shared { rows, state: Mutex::default() });
+        let shared = Arc::new(Shared { rows, is_restored, state: Mutex::default() });
         let mut state = shared.lock();
         if files.len() != names.len() {
             // A snapshot was restored, or a restore was interrupted.
@@ -214,6 +214,12 @@ impl PageDisk {
     /// does not see.
     pub(crate) fn all_names(&self) -> Vec<String> {
         self.0.lock().files.keys().cloned().collect()
+    }
+
+    /// Whether opening the disk replaced its files by those of a restore. The metadata then still
+    /// describes the former files.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.0.is_restored
     }
 
     /// Whether no member has run on this disk.

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::member::{Context, EdgeNode, NODE_TAG};
+use crate::context::Context;
 use crate::metadata;
+use crate::node::{EdgeNode, NODE_TAG};
 
 /// The member stays awake for this long after a write, so that it prepares for hibernation only
 /// once for a series of writes.

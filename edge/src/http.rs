@@ -5,64 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::AuthUserListRequest;
-use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::ETCD_VERSION;
-use coracle_core::platform::step::StepRuntime;
 use coracle_gateway::metrics::{self, ClockMode, MetricsPage};
 use coracle_gateway::responses::{JSON, Query, not_found, ok_response, only_get, version_body};
 use coracle_gateway::{ErrorFormat, error_reply, health, http_status, openapi, parse_timeout};
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, Method, Response, StatusCode};
-use openraft_rt::AsyncRuntime;
 
 use crate::body::Body;
-use crate::member::{Context, EdgeNode};
+use crate::context::Context;
+use crate::node::EdgeNode;
 use crate::outbox::Responder;
+use crate::request::{AdmittedRequest, RequestHead};
 use crate::{access, by_id, ranges, restore, rpc, streams, usage};
-
-/// The request line and the relevant headers, as passed by the host.
-#[derive(Clone, Debug, Default, serde::Deserialize)]
-#[serde(default)]
-pub struct RequestHead {
-    pub method: String,
-    pub path: String,
-    /// The part of the URL after `?`.
-    pub query: String,
-    /// The host in the request's URL, without its port.
-    pub host: String,
-    /// Whether the request arrived over HTTP, so that its sender chose the host.
-    pub is_from_network: bool,
-    /// The token from `Authorization`, from gRPC's metadata headers, or from a WebSocket's
-    /// protocol.
-    pub token: Option<String>,
-    /// The header `Origin`, which browsers send for pages of other sites.
-    pub origin: Option<String>,
-    /// The header `content-length`.
-    pub length: Option<String>,
-    /// The header `grpc-timeout`.
-    pub timeout: Option<String>,
-    /// The header `grpc-metadata-client-api-version`.
-    pub client_version: Option<String>,
-    /// Whether the call must fail when the member has no leader (etcd's require-leader option).
-    pub needs_leader: bool,
-    /// Whether the request was forwarded by an object that does not know its name; see `by_id.rs`.
-    pub is_by_id: bool,
-    /// The error message for an empty store, if the store has data under other settings; see
-    /// `usage.rs`.
-    pub data_elsewhere: Option<String>,
-    pub is_socket: bool,
-    /// The saved stream state, for a WebSocket that was open when the object last hibernated.
-    pub saved: Option<Vec<u8>>,
-}
-
-impl RequestHead {
-    /// The token, without any `Bearer` prefix.
-    pub(crate) fn token(&self) -> Option<&str> {
-        let token = self.token.as_deref()?;
-        Some(token.strip_prefix("Bearer ").unwrap_or(token))
-    }
-}
 
 /// Serves one request.
 pub(crate) async fn serve(
@@ -128,14 +84,6 @@ async fn route(
         _ => reply.send_whole(not_found()),
     }
     Ok(())
-}
-
-/// A request that has passed the access check.
-pub(crate) struct AdmittedRequest<'a> {
-    pub(crate) context: &'a Context,
-    pub(crate) node: &'a Arc<EdgeNode>,
-    pub(crate) head: &'a RequestHead,
-    pub(crate) caller: Caller,
 }
 
 /// Serves the public endpoints, which need no secret because they expose no data of the store.
@@ -244,7 +192,7 @@ async fn gateway(
         let encoded = rpc::unary(node, &request.caller, method.rpc(), message).await?;
         reply.send_json(call.write_reply(encoded, true)?, true).await
     };
-    let ended = with_timeout(timeout, response).await;
+    let ended = rpc::with_timeout(timeout, response).await;
     call.finish(&ended);
     ended
 }
@@ -257,16 +205,6 @@ fn timeout(head: &RequestHead) -> Result<Option<Duration>, Error> {
     let invalid = || Error::Other(Code::InvalidArgument, format!("invalid grpc-timeout: {text}"));
     let timeout = parse_timeout(text).ok_or_else(invalid)?;
     Ok(Some(timeout).filter(|timeout| !timeout.is_zero()))
-}
-
-/// Returns the result of `work`, or a deadline error after `limit`.
-pub(crate) async fn with_timeout<T: Send>(
-    limit: Option<Duration>,
-    work: impl Future<Output = Result<T, Error>> + Send,
-) -> Result<T, Error> {
-    let Some(limit) = limit else { return work.await };
-    let late = |_| status_error(Code::DeadlineExceeded, "context deadline exceeded");
-    StepRuntime::timeout(limit, work).await.map_err(late)?
 }
 
 fn error_response(error_response: &Error) -> Response<Bytes> {

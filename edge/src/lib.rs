@@ -14,23 +14,24 @@
 //! messages until its rows are durable. A response is therefore never based on data that could be
 //! lost, although [`disk`] does nothing when the node syncs a file.
 //!
-//! | module | holds |
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks.
+//!
+//! | modules | job |
 //! |---|---|
-//! | [`member`] | the member, as a function of its inputs and the time |
-//! | `outbox` | outputs: responses, and messages to other members |
-//! | `http`, `access`, `body` | HTTP requests: routes, who may send them, and their bodies |
-//! | `by_id` | requests that reached an object by its ID, without the store's name |
-//! | `usage` | whether the store has data, which objects under other settings ask |
-//! | `rpc`, `streams`, `ranges` | etcd's RPCs as methods of the node |
-//! | `memory`, `budget` | which requests fit into the memory, and which wait for it |
-//! | `isolate` | memory sharing with other stores in the same isolate |
-//! | `metadata`, `hibernation` | state stored besides the files, and when the member hibernates |
-//! | `compaction`, `quota` | automatic compaction, and the storage quota |
-//! | `call_metrics` | RPC counters |
-//! | [`disk`] | the member's files as pages in rows |
-//! | `platform`, `peers` | the node's platform: clock, random numbers, passwords, other members |
-//! | `restore` | replaces the data with a snapshot |
 //! | `object` | the interface to JavaScript |
+//! | [`member`] | the member, as a function of its inputs and the time |
+//! | `http`, `peer_messages`, `startup` | route clients' and members' requests; start the node |
+//! | `streams`, `restore`, `hibernation` | streaming RPCs; snapshot restore; when to hibernate |
+//! | `access`, `by_id`, `ranges` | who may call; objects opened by ID; long responses |
+//! | `metadata`, `cluster_token` | state stored besides the files; the source of a store's IDs |
+//! | `request`, `usage`, `quota`, `compaction` | a request's head; whether and how much is stored |
+//! | `context` | the state that all requests share |
+//! | [`settings`], `platform`, `summary` | the node's configuration and platform; stored status |
+//! | `body`, `peers` | request bodies; the transport to other members |
+//! | `memory`, `outbox` | which requests fit into memory; the outputs of a step |
+//! | `rpc`, `call_metrics` | unary RPCs as methods of the node; their counters |
+//! | [`disk`], `node`, `budget`, `isolate` | files as rows; the node's type; shares of memory |
 
 mod access;
 mod body;
@@ -39,6 +40,7 @@ mod by_id;
 mod call_metrics;
 mod cluster_token;
 mod compaction;
+mod context;
 pub mod disk;
 mod hibernation;
 mod http;
@@ -46,20 +48,26 @@ mod isolate;
 pub mod member;
 mod memory;
 mod metadata;
+mod node;
 #[cfg(any(target_arch = "wasm32", clippy))]
 mod object;
 mod outbox;
+mod peer_messages;
 mod peers;
 mod platform;
 mod quota;
 mod ranges;
+mod request;
 mod restore;
 mod rpc;
+pub mod settings;
+mod startup;
 mod streams;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-pub use http::RequestHead;
 pub use memory::MemoryGauge;
 pub use outbox::{CallId, HttpResponse, Output};
+pub use request::RequestHead;

@@ -31,7 +31,7 @@ use prost::Message;
 
 use crate::budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use crate::isolate::{IsolateMemory, isolate_full_error};
-use crate::member::EdgeNode;
+use crate::node::EdgeNode;
 use crate::rpc::decode;
 
 const KIB: usize = 1024;

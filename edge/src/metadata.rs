@@ -26,16 +26,18 @@ use coracle_core::platform::Disk;
 use coracle_gateway::responses::version_body;
 use prost::Message;
 
+use crate::context::Context;
 use crate::disk::RowStore;
-use crate::member::{Context, EdgeNode, TOKEN_TTL};
+use crate::node::EdgeNode;
+use crate::platform::{INDEX_PREFIX, index_part_key};
 use crate::quota;
+use crate::settings::TOKEN_TTL;
+use crate::summary::StatusSummary;
 use crate::usage::Usage;
 
-const SUMMARY_KEY: &str = "summary";
 const LEASE_PREFIX: &str = "lease-";
 const RENEWED_PREFIX: &str = "renewed-";
 const TOKENS_PREFIX: &str = "tokens-";
-const INDEX_PREFIX: &str = "index-";
 const PREPARED_KEY: &str = "prepared";
 const MEMORY_KEY: &str = "memory";
 const RESTORED_MEMORY_KEY: &str = "restored-memory";
@@ -47,34 +49,11 @@ const TOKENS_ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// hibernates.
 const TOKEN_USE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A summary of the member's state after its last step, which serves probes without starting the
-/// node.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
-pub(crate) struct StatusSummary {
-    pub(crate) auth_enabled: bool,
-    pub(crate) is_healthy: bool,
-    /// The body of `/version`; `None` if the store does not exist yet.
-    pub(crate) version: Option<String>,
-}
-
-impl StatusSummary {
-    pub(crate) const BLANK: StatusSummary =
-        StatusSummary { auth_enabled: false, is_healthy: true, version: None };
-
-    pub(crate) fn read(rows: &dyn RowStore) -> Option<StatusSummary> {
-        serde_json::from_slice(&rows.read_metadata(SUMMARY_KEY)?).ok()
-    }
-}
-
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 struct Tokens {
     #[prost(message, repeated, tag = "1")]
     tokens: Vec<SavedToken>,
-}
-
-pub(crate) fn index_part_key(part: usize) -> String {
-    format!("{INDEX_PREFIX}{part}")
 }
 
 fn stored_memory_estimate(rows: &dyn RowStore) -> Option<usize> {
@@ -286,10 +265,7 @@ impl MetadataWriter {
             version: Some(version_body(node)),
         };
         if self.summary.as_ref() != Some(&summary) {
-            context
-                .disk
-                .rows()
-                .write_metadata(SUMMARY_KEY, serde_json::json!(summary).to_string().as_bytes());
+            summary.write(context.disk.rows());
             self.summary = Some(summary);
         }
     }

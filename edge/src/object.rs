@@ -122,7 +122,7 @@ pub struct ObjectMember(Member);
 
 #[wasm_bindgen(js_class = Member)]
 impl ObjectMember {
-    /// `settings` is a [`crate::member::MemberSettings`] in JSON.
+    /// `settings` is a [`crate::settings::MemberSettings`] in JSON.
     #[wasm_bindgen(constructor)]
     pub fn new(settings: &str, now: f64) -> Result<ObjectMember, JsError> {
         std::panic::set_hook(Box::new(|panic| report(&panic.to_string())));

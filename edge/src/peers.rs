@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::peer_request::Request;
-use coracle_core::api::coraclepb::peer_response::Response;
-use coracle_core::api::coraclepb::{PeerRequest, PeerResponse, Status};
+use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::error::Code;
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::sync::Mutex;
@@ -21,10 +19,7 @@ use futures_util::future::{BoxFuture, Shared};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::isolate::NOTICE_TTL;
-use crate::member::{Context, NODE_TAG};
 use crate::outbox::{Outbox, Output};
-use crate::{cluster_token, restore};
 
 /// The peer URL of member `number`. It is only a name; nothing listens there.
 pub(crate) fn peer_url(number: u32) -> String {
@@ -40,16 +35,16 @@ fn member_number(url: &str) -> Option<u32> {
 pub(crate) struct PeerEnvelope {
     /// The IDs of the sender and of its cluster; 0 if the sender does not know them yet.
     #[prost(fixed64, tag = "1")]
-    member_id: u64,
+    pub(crate) member_id: u64,
     #[prost(fixed64, tag = "2")]
-    cluster_id: u64,
+    pub(crate) cluster_id: u64,
     #[prost(oneof = "Content", tags = "3, 4, 6, 7, 8, 10, 11")]
     pub(crate) content: Option<Content>,
 }
 
 /// The payload of a peer message: a request of the node, whose response is a [`PeerResponse`]; a
-/// step of the restore with this ID (see [`restore`]), whose response is an error message or empty;
-/// or a notice.
+/// step of the restore with this ID ([`crate::restore`]), whose response is an error message or
+/// empty; or a notice.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Content {
     #[prost(message, tag = "3")]
@@ -66,7 +61,7 @@ pub(crate) enum Content {
     /// A memory pressure notice: the sender has reached its memory allowance ([`crate::isolate`]).
     #[prost(message, tag = "8")]
     Crowded(()),
-    /// An empty member's request for the cluster token ([`cluster_token`]).
+    /// An empty member's request for the cluster token ([`crate::cluster_token`]).
     #[prost(message, tag = "10")]
     ClusterToken(()),
 }
@@ -134,7 +129,7 @@ impl Peers {
         self.0.counts.lock().get(&id).copied().unwrap_or_default()
     }
 
-    fn update_counts(&self, id: u64, change: impl FnOnce(&mut PeerCounts)) {
+    pub(crate) fn update_counts(&self, id: u64, change: impl FnOnce(&mut PeerCounts)) {
         change(self.0.counts.lock().entry(id).or_default());
     }
 
@@ -220,64 +215,7 @@ impl Transport for Peers {
     }
 }
 
-/// Handles a message from another member, and returns the response. `message` is its ID.
-pub(crate) async fn handle_message(context: &Context, message: u64, data: Bytes) -> Vec<u8> {
-    let length = data.len() as u64;
-    let Ok(PeerEnvelope { member_id, cluster_id, content: Some(content) }) =
-        PeerEnvelope::decode(data)
-    else {
-        // An empty response would confirm a step of a restore.
-        return b"this member does not know the message: try again after the deployment".to_vec();
-    };
-    let request = match content {
-        Content::Request(request) => request,
-        Content::Crowded(()) => {
-            context.memory.isolate.receive_notice(context.now());
-            return Vec::new();
-        }
-        Content::ClusterToken(()) => {
-            // Start this member, because the first member chooses the cluster token only during its
-            // startup.
-            context.start();
-            return cluster_token::response(context);
-        }
-        part => {
-            return restore::handle_step(context, message, part).err().unwrap_or_default().into();
-        }
-    };
-    let Ok(node) = context.node().await else { return Vec::new() };
-    if cluster_id != node.cluster_id() && !is_allowed_from_any_cluster(&request) {
-        // The sender may already belong to the cluster of a restore that this member has also
-        // prepared; if so, adopt that state.
-        restore::adopt_if_ready(context, message, cluster_id);
-        let text = format!("this member belongs to cluster {:x}", node.cluster_id());
-        let status = Status { code: Code::Unavailable as u32, message: text };
-        return PeerResponse::new(Response::Error(status)).encode_to_vec();
-    }
-    let response = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
-    context.peers.update_counts(member_id, |counts| {
-        counts.received += length;
-        counts.sent += response.len() as u64;
-    });
-    response
-}
-
-/// Notifies the other members if this one has reached its memory allowance.
-pub(crate) fn notify_memory_pressure(context: &Context) {
-    let memory = &context.memory;
-    if memory.check_isolate(0).is_ok() || !memory.isolate.take_notice(context.now()) {
-        return;
-    }
-    for to in context.peer_numbers() {
-        let peers = context.peers.clone();
-        context.executor.spawn(NODE_TAG, async move {
-            // Ignore failures: notices are sent periodically.
-            let _ = peers.send(to, Content::Crowded(()), NOTICE_TTL).await;
-        });
-    }
-}
-
 /// Whether this request is accepted even if the sender's cluster ID is different or unknown.
-fn is_allowed_from_any_cluster(request: &PeerRequest) -> bool {
+pub(crate) fn is_allowed_from_any_cluster(request: &PeerRequest) -> bool {
     matches!(request.request, Some(Request::Members(_)))
 }

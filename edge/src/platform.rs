@@ -13,12 +13,13 @@ use coracle_core::platform::{
 use futures_util::future::{BoxFuture, ready};
 
 use crate::disk::PageDisk;
-use crate::member::NODE_TAG;
-use crate::metadata;
+use crate::node::NODE_TAG;
 use crate::peers::Peers;
 
 /// etcd's default of `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
+/// The prefix of the metadata entries from which a starting node reads its index checkpoint.
+pub(crate) const INDEX_PREFIX: &str = "index-";
 
 /// The platform of a member at the edge.
 pub(crate) struct EdgePlatform {
@@ -56,12 +57,16 @@ impl Platform for EdgePlatform {
     }
 
     fn index_checkpoint(&self, part: usize) -> Option<Vec<u8>> {
-        self.disk.rows().read_metadata(&metadata::index_part_key(part))
+        self.disk.rows().read_metadata(&index_part_key(part))
     }
 
     fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(Arc::new(Bcrypt))
     }
+}
+
+pub(crate) fn index_part_key(part: usize) -> String {
+    format!("{INDEX_PREFIX}{part}")
 }
 
 /// A random number from the host.

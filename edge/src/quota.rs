@@ -6,8 +6,9 @@
 
 use coracle_core::limits::DEFAULT_QUOTA_BYTES as ETCD_DEFAULT_BYTES;
 
+use crate::context::Context;
 use crate::disk::RowStore;
-use crate::member::{Context, EdgeNode};
+use crate::node::EdgeNode;
 
 pub(crate) const METADATA_KEY: &str = "quota";
 /// The snapshot of a full store can be restored, even with the most padding (one part in seven).

@@ -11,8 +11,8 @@ use prost::Message;
 use crate::body::Body;
 use crate::budget::Reservation;
 use crate::call_metrics::Call;
-use crate::http::AdmittedRequest;
 use crate::outbox::Responder;
+use crate::request::AdmittedRequest;
 use crate::rpc::decode;
 
 pub(crate) const LONG_RESPONSE_METHODS: [&str; 3] = ["Range", "DeleteRange", "Txn"];

@@ -2,7 +2,7 @@
 //!
 //! The member writes the snapshot to a file, and converts it to a new state in files whose names
 //! have a prefix ([`StagingDisk`]). If that succeeds, it marks the new state as complete and
-//! restarts with it ([`files_to_keep`]). Until then, any failure leaves the current state
+//! restarts with it ([`crate::disk::staging`]). Until then, any failure leaves the current state
 //! unchanged. A snapshot arrives in one request, or in parts ([`upload`]). A store that has data is
 //! replaced only with `replace=true`.
 //!
@@ -43,24 +43,21 @@ use sha2::{Digest, Sha256};
 
 use self::upload::{FinishOutcome, Upload};
 use crate::body::Body;
-use crate::disk::{FileRow, PageDisk};
-use crate::http::{AdmittedRequest, with_timeout};
+use crate::context::{ActiveRestore, Context, FinalOutput};
+use crate::disk::PageDisk;
+use crate::disk::staging::{COMPLETE_FILE, READY_PREFIX, STAGING_PREFIX};
 use crate::isolate::isolate_full_error;
-use crate::member::{self, Context, FinalOutput};
 use crate::memory::IndexEstimate;
 use crate::outbox::Responder;
 use crate::peers::{Content, Preparation, SnapshotChunk};
 use crate::platform::random;
+use crate::request::AdmittedRequest;
+use crate::rpc::with_timeout;
+use crate::settings::node_config;
 use crate::{metadata, quota, usage};
 
-/// The name prefix of all files staged for a restore.
-const STAGING_PREFIX: &str = "restored-";
 /// The name of the file that holds the received snapshot.
 const SNAPSHOT_FILE: &str = "snapshot";
-/// The prefix of a file that marks the new state as ready. The ID of the new cluster follows.
-const READY_PREFIX: &str = "ready-";
-/// The marker file that makes the next start use the new state.
-const COMPLETE_FILE: &str = "complete";
 /// A snapshot ends with the SHA-256 of its pages. The pages' total length is a multiple of the
 /// sector size.
 const SECTOR_BYTES: u64 = 512;
@@ -84,37 +81,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(90);
 /// The key in a snapshot's `meta` bucket that holds the revision of its last compaction.
 const COMPACTION_KEY: &[u8] = b"scheduledCompactRev";
-
-/// Whether a file is staged for a restore, rather than part of the current state.
-pub(crate) fn is_staged(name: &str) -> bool {
-    name.starts_with(STAGING_PREFIX)
-}
-
-/// Whether the next start replaces the state by a restored one.
-pub(crate) fn is_complete(files: &[FileRow]) -> bool {
-    files.iter().any(|file| file.name.strip_prefix(STAGING_PREFIX) == Some(COMPLETE_FILE))
-}
-
-/// Returns the files that a starting member keeps, under their new names. If a restored state is
-/// marked as complete, these are that state's files. Otherwise they are the current files, plus the
-/// staged files of an upload or of a prepared (ready) restore.
-pub(crate) fn files_to_keep(mut files: Vec<FileRow>) -> Vec<FileRow> {
-    let has = |start: &str| {
-        let staged = files.iter().filter_map(|file| file.name.strip_prefix(STAGING_PREFIX));
-        staged.into_iter().any(|name| name.starts_with(start))
-    };
-    if !is_complete(&files) {
-        let is_needed = has(READY_PREFIX) || has(upload::UPLOAD_RECORD);
-        files.retain(|file| is_needed || !is_staged(&file.name));
-        return files;
-    }
-    files.retain_mut(|file| {
-        let Some(name) = file.name.strip_prefix(STAGING_PREFIX) else { return false };
-        file.name = name.to_owned();
-        !file.name.starts_with(READY_PREFIX) && file.name != COMPLETE_FILE
-    });
-    files
-}
 
 /// A `Disk` view of the staged files of the new state, without the prefix in their names.
 struct StagingDisk(Arc<PageDisk>);
@@ -204,15 +170,6 @@ impl RestoreOptions {
                     replace=true over HTTP";
         Err(Error::Other(Code::FailedPrecondition, text.to_owned()))
     }
-}
-
-/// The restore in progress.
-pub(crate) struct ActiveRestore {
-    restore_id: u64,
-    /// Whether this member received the request, and so coordinates the restore.
-    is_coordinator: bool,
-    /// The time of the restore's last step.
-    last_step_at: Duration,
 }
 
 /// Starts or continues the restore with the given ID. Fails if another restore is running that may
@@ -567,7 +524,7 @@ fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> 
 /// The configuration of this member in the new cluster. The token gives that cluster its own ID.
 fn restored_node_config(context: &Context, number: u64) -> NodeConfig {
     let initial_cluster_token = format!("restored-{number:x}");
-    NodeConfig { initial_cluster_token, ..member::node_config(&context.settings) }
+    NodeConfig { initial_cluster_token, ..node_config(&context.settings) }
 }
 
 /// Describes the new cluster that the restore bootstraps.

@@ -1,14 +1,17 @@
 //! etcd's unary RPCs as methods of the node, except those with long responses ([`crate::ranges`]).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
+use coracle_core::platform::step::StepRuntime;
 use coracle_core::rpcs::{self, Effect};
+use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::member::EdgeNode;
+use crate::node::EdgeNode;
 
 /// Executes the RPC with the path `rpc`. The request and the reply are encoded.
 pub(crate) async fn unary(
@@ -39,4 +42,14 @@ fn check_membership(name: &str) -> Result<(), Error> {
 /// Decodes a request that the gateway has encoded.
 pub(crate) fn decode<T: Message + Default>(data: Bytes) -> Result<T, Error> {
     T::decode(data).map_err(|error| Error::Other(Code::InvalidArgument, error.to_string()))
+}
+
+/// Returns the result of `work`, or a deadline error after `limit`.
+pub(crate) async fn with_timeout<T: Send>(
+    limit: Option<Duration>,
+    work: impl Future<Output = Result<T, Error>> + Send,
+) -> Result<T, Error> {
+    let Some(limit) = limit else { return work.await };
+    let late = |_| Error::Other(Code::DeadlineExceeded, "context deadline exceeded".to_owned());
+    StepRuntime::timeout(limit, work).await.map_err(late)?
 }

@@ -12,7 +12,6 @@ use coracle_core::api::etcdserverpb::{WatchProgressRequest, WatchRequest, WatchR
 use coracle_core::error::{Code, Error};
 use coracle_core::node::{KeepAliveStep, NodeWatch, SavedWatch};
 use coracle_core::platform::step::StepRuntime;
-use coracle_core::sync::Mutex;
 use coracle_gateway::responses::{JSON, ok_response};
 use coracle_gateway::{ErrorFormat, error_line, http_status};
 use futures_util::future::{Either, pending, select};
@@ -23,24 +22,15 @@ use prost::Message;
 use crate::body::Body;
 use crate::budget::SMALL_BYTES;
 use crate::call_metrics::Call;
-use crate::http::{AdmittedRequest, with_timeout};
+use crate::context::{SharedStream, StreamState};
 use crate::outbox::Responder;
 use crate::ranges::into_encoded;
-use crate::rpc::decode;
+use crate::request::AdmittedRequest;
+use crate::rpc::{decode, with_timeout};
 
 /// The longest that a stream stays silent. For a plain HTTP request, the runtime detects a
 /// disconnected client only when it sends data.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The state of a WebSocket stream that the member needs in order to hibernate.
-#[derive(Default)]
-pub(crate) struct StreamState {
-    /// Whether the stream is only waiting for the client or for a write.
-    pub(crate) is_idle: bool,
-    pub(crate) watch: Option<NodeWatch>,
-}
-
-pub(crate) type SharedStream = Arc<Mutex<StreamState>>;
 
 /// Writes the lines of a streaming response. The response starts with the first line, so that an
 /// earlier error can still set its status.

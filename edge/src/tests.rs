@@ -23,8 +23,9 @@ use serde_json::{Value, json};
 
 use crate::budget::SMALL_BYTES;
 use crate::disk::{FileRow, PAGE_BYTES, PageDisk, RowStore};
-use crate::member::{Member, MemberSettings};
+use crate::member::Member;
 use crate::peers::{Content, PeerEnvelope};
+use crate::settings::MemberSettings;
 use crate::{HttpResponse, MemoryGauge, Output, RequestHead};
 
 /// A database in memory. Clones share their content.

@@ -8,8 +8,9 @@ use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 
+use crate::context::Context;
 use crate::disk::RowStore;
-use crate::member::{Context, EdgeNode};
+use crate::node::EdgeNode;
 
 const METADATA_KEY: &str = "usage";
 

@@ -24,11 +24,11 @@ use super::{
     restore_error, restored_cluster, restored_node_config,
 };
 use crate::body::Body;
-use crate::member::{Context, EdgeNode};
+use crate::context::Context;
+use crate::disk::staging::UPLOAD_RECORD;
+use crate::node::EdgeNode;
 use crate::platform::random;
 
-/// The staged file that contains the [`Upload`].
-pub(super) const UPLOAD_RECORD: &str = "upload";
 /// Storage costs money, so an upload is deleted this long after the start of its last part.
 const TTL: Duration = Duration::from_secs(3600);
 

@@ -1,7 +1,7 @@
 //! Tests which state survives a member's hibernation, and what the next start costs.
 
 use super::*;
-use crate::member::Retention;
+use crate::settings::Retention;
 
 const SECOND: u64 = 1_000;
 

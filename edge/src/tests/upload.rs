@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::{TestCluster, TestStore, put_request};
-use crate::restore::is_staged;
+use crate::disk::staging::is_staged;
 use crate::{Output, RequestHead};
 
 const SNAPSHOT_LIMIT_BYTES: usize = 256 * 1024 * 1024;
