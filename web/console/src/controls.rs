@@ -9,7 +9,8 @@ use futures_util::future::LocalBoxFuture;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use crate::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 use crate::poll::use_api;
 use crate::{browser, escapes, widgets};
 

@@ -7,7 +7,8 @@ use futures_util::future::{LocalBoxFuture, abortable};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use crate::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 use crate::poll::{HIDDEN_CHECK_MS, RETRY_DELAY_MS, use_api};
 use crate::widgets;
 

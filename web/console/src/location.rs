@@ -5,7 +5,6 @@ use std::ops::RangeInclusive;
 
 use coracle_api::console::{CallerId, Data, Grouping, TimelineEventKind};
 
-use crate::activity::Column;
 use crate::escapes::{parse_hex_byte, unescape};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -133,6 +132,40 @@ impl UndoScope {
             "" => UndoScope::Everything,
             "change" => UndoScope::NextChange,
             _ => UndoScope::Deletion { last_revision: last_revision.unwrap_or(0) },
+        }
+    }
+}
+
+/// The columns by which the tables of the "Clients" view can be sorted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Column {
+    Writes,
+    WrittenBytes,
+    Reads,
+    ReadBytes,
+    Others,
+    Failed,
+}
+
+impl Column {
+    pub(crate) const ALL: [Column; 6] = [
+        Column::Writes,
+        Column::WrittenBytes,
+        Column::Reads,
+        Column::ReadBytes,
+        Column::Others,
+        Column::Failed,
+    ];
+
+    /// The column's name in URLs.
+    pub(crate) fn id(self) -> &'static str {
+        match self {
+            Column::Writes => "writes",
+            Column::WrittenBytes => "written_bytes",
+            Column::Reads => "reads",
+            Column::ReadBytes => "read_bytes",
+            Column::Others => "others",
+            Column::Failed => "failed",
         }
     }
 }

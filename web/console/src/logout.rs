@@ -10,7 +10,7 @@ use wasm_bindgen::JsValue;
 use web_sys::BroadcastChannel;
 use yew::prelude::*;
 
-use crate::api::Error;
+use crate::error::Error;
 use crate::strings::logout as text;
 
 /// The name of the broadcast channel, and the marker's key in local and in session storage.

@@ -4,21 +4,25 @@
 //! `?console` in the URL opens it. It sends the requests of [`coracle_api::console`] to the server
 //! that it was loaded from.
 //!
-//! | module | holds |
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks.
+//!
+//! | modules | job |
 //! |---|---|
-//! | [`app`], [`header`], [`login`] | the application shell around the views |
-//! | [`access`], [`logout`] | what the user may change, and logging out in all tabs |
-//! | [`overview`], [`lab_state`] | the overview, and the conversion to the laboratory's state |
-//! | [`activity`] | the views "Charts" and "Clients" |
-//! | [`keys`] | the views "Keys", "Changes" and "Leases" |
-//! | [`history`] | the view "History" |
-//! | [`accounts`] | the view "Users" |
-//! | [`values`] | values and their diffs |
-//! | [`bulk`] | export, import and undo |
-//! | [`api`], [`poll`], [`load`] | single requests, polling, and sequences of requests |
-//! | [`widgets`], [`controls`] | the UI elements that several views use |
-//! | [`location`], [`escapes`], [`strings`] | URL fragments, byte escaping, and UI strings |
-//! | [`browser`] | wrappers for the browser APIs that only the console needs |
+//! | [`app`] | the application shell around the views |
+//! | [`header`], [`login`], [`lab_state`] | its parts; the conversion to the laboratory's state |
+//! | [`overview`], [`keys`], [`accounts`] | the overview; "Keys", "Changes", "Leases"; "Users" |
+//! | [`activity`], [`history`] | "Charts" and "Clients"; "History"; other views show their parts |
+//! | [`bulk`], [`search_results`] | export, import and undo; the keys that a search has found |
+//! | [`values`], [`access`] | values and their diffs; what the user may change |
+//! | [`controls`], [`load`] | buttons and forms that send requests; sequences of requests |
+//! | [`poll`] | polling |
+//! | [`api`] | single requests, and their tokens |
+//! | [`widgets`], [`logout`] | stateless UI elements; logging out in all tabs |
+//! | [`error`] | why a request has failed |
+//! | [`strings`] | UI strings |
+//! | [`location`], [`key_label`], [`chart_data`] | URL fragments; keys as text; a chart's series |
+//! | [`browser`], [`escapes`] | the browser APIs that only the console needs; byte escaping |
 
 mod access;
 mod accounts;
@@ -27,10 +31,13 @@ mod api;
 mod app;
 mod browser;
 mod bulk;
+mod chart_data;
 mod controls;
+mod error;
 mod escapes;
 mod header;
 mod history;
+mod key_label;
 mod keys;
 mod lab_state;
 mod load;
@@ -39,6 +46,7 @@ mod login;
 mod logout;
 mod overview;
 mod poll;
+mod search_results;
 mod strings;
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,8 @@ use coracle_web::dom;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 
 /// How often a waiting poll checks whether its route's in-flight request has finished, and whether
 /// the tab is visible again.

@@ -3,9 +3,9 @@
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
-use super::api::Error;
-use super::escapes;
-use super::location::Location;
+use crate::error::Error;
+use crate::key_label;
+use crate::location::Location;
 use crate::strings::{self, keys as text};
 
 pub(super) fn muted_text(message: &str) -> Html {
@@ -110,23 +110,8 @@ pub(super) fn truncated_key_list(items: impl ExactSizeIterator<Item = Html>) -> 
     }
 }
 
-pub(super) fn key(key: &[u8]) -> Html {
-    html! { <span class="bytes">{ format_key(key) }</span> }
-}
-
 pub(super) fn key_link(key: &[u8]) -> Html {
-    html! { <a class="bytes" href={Location::for_key(key).fragment()}>{ format_key(key) }</a> }
-}
-
-/// Formats a key for a list. Elides the middle of a long key, since keys differ mostly at the ends.
-pub(super) fn format_key(key: &[u8]) -> String {
-    const KEPT_BYTES_PER_END: usize = 100;
-    match key.len() > 3 * KEPT_BYTES_PER_END {
-        true => [&key[..KEPT_BYTES_PER_END], &key[key.len() - KEPT_BYTES_PER_END..]]
-            .map(escapes::single_line)
-            .join(" … "),
-        false => escapes::single_line(key),
-    }
+    html! { <a class="bytes" href={Location::for_key(key).fragment()}>{ key_label::text(key) }</a> }
 }
 
 /// A bar that shows a percentage. Screen readers skip it, since the number is shown next to it.

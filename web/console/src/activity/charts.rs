@@ -10,11 +10,12 @@ use yew::prelude::*;
 use super::axis::{Axis, left_style};
 use super::events::{self, EventList};
 use super::plot::{Chart, Size};
-use super::series::{self, Metric};
+use super::series;
 use super::{
     DAY_SECS, MINUTE_SECS, TimelineCache, markers, missing_members, period_links, responses,
     selected_period_secs, with_poll_status,
 };
+use crate::chart_data::Metric;
 use crate::location::{Location, Tab, View};
 use crate::poll::{Exchange, use_sticky_poll};
 use crate::strings::activity::{NOW, format_time};

@@ -5,16 +5,16 @@ use yew::prelude::*;
 
 use super::connected::ConnectedCallers;
 use super::holders::{caller_link, leases_table, watches_table};
-use super::ranking::{Column, ranking_table};
+use super::ranking::ranking_table;
 use super::{
     DAY_SECS, MINUTE_SECS, missing_members, period_links, responses, selected_period_secs,
     with_poll_status,
 };
 use crate::controls::{BytesInput, use_bytes_input};
-use crate::location::{GROUPINGS, Location, View};
+use crate::location::{Column, GROUPINGS, Location, View};
 use crate::poll::{Exchange, use_sticky_poll};
 use crate::strings::activity as text;
-use crate::widgets;
+use crate::{key_label, widgets};
 
 const PERIOD_OPTIONS_SECS: [u64; 4] = [MINUTE_SECS, 900, 3_600, DAY_SECS];
 const POLL_INTERVAL_MS: u32 = 2_000;
@@ -148,14 +148,14 @@ fn prefixes_table(
     for (end, byte) in (1..).zip(parent.iter()) {
         // A leading slash is part of the first path segment, not a segment of its own.
         if (*byte == b'/' && end > start + 1) || end == parent.len() {
-            path.push(link(&parent[..end], widgets::key(&parent[start..end])));
+            path.push(link(&parent[..end], key_label::markup(&parent[start..end])));
             start = end;
         }
     }
     let name = |prefix: &Data, _: &RequestCounts| match prefix == parent {
         true if parent.is_empty() => text::NO_PREFIX.into(),
         true => text::CURRENT_PREFIX.into(),
-        false => link(prefix, widgets::key(prefix)),
+        false => link(prefix, key_label::markup(prefix)),
     };
     let columns: Vec<_> = Column::ALL.into_iter().filter(|it| *it != Column::Others).collect();
     let rows = responses(response).flat_map(|it| &it.prefixes);

@@ -11,7 +11,7 @@ use crate::location::{Location, View};
 use crate::strings::activity::format_time;
 use crate::strings::keys::key_count;
 use crate::strings::{charts as text, escape_hidden};
-use crate::widgets;
+use crate::{key_label, widgets};
 
 /// Reports of the same text from different members within this window count as one event.
 const DEDUP_WINDOW_MS: u64 = 60_000;
@@ -136,7 +136,7 @@ fn render_deletion(deletion: &Deletion) -> Html {
             { key_count(deletion.keys) }
             if !prefix.is_empty() {
                 { text::UNDER_PREFIX }
-                { widgets::link(&Location::new(View::Keys, prefix), widgets::key(prefix)) }
+                { widgets::link(&Location::new(View::Keys, prefix), key_label::markup(prefix)) }
             }
             { text::deletion_suffix(deletion) }
             { widgets::link(&location_before_deletion(deletion), text::SHOW_DELETED) }

@@ -8,7 +8,7 @@ use yew::prelude::*;
 use super::{name, responses};
 use crate::location::Location;
 use crate::strings::{self, activity as text};
-use crate::{escapes, widgets};
+use crate::{escapes, key_label, widgets};
 
 /// A link that adds the caller's user, certificate and address to the filter.
 pub(super) fn caller_link(location: &Location, who: &CallerId) -> Html {
@@ -31,7 +31,7 @@ pub(super) fn watches_table(location: &Location, all: &MemberResponses<Clients>)
                     if watch.key.is_empty() {
                         { text::ALL_KEYS }
                     } else {
-                        { widgets::key(&watch.key) }if watch.is_range { { "…" } }
+                        { key_label::markup(&watch.key) }if watch.is_range { { "…" } }
                     }
                 </th>
                 { render_holder(location, &watch.who, watch.port, member) }

@@ -34,7 +34,6 @@ use yew::prelude::*;
 pub(crate) use self::cache::TimelineCache;
 pub(crate) use self::charts::{Charts, DEFAULT_PERIOD_SECS};
 pub(crate) use self::clients::ClientsView;
-pub(crate) use self::ranking::Column;
 use crate::location::Location;
 use crate::poll::Polled;
 use crate::strings::activity as text;

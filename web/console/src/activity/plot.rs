@@ -9,7 +9,8 @@ use yew::prelude::*;
 
 use super::axis::Axis;
 use super::scale::Scale;
-use super::series::{MissingReason, Plot, Series};
+use super::series::Plot;
+use crate::chart_data::{MissingReason, Series};
 use crate::strings::charts as text;
 
 /// The number of CSS classes `series-0`, `series-1` and so on. Each sets a colour and a dash style.

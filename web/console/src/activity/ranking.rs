@@ -6,51 +6,18 @@ use std::collections::BTreeMap;
 use coracle_api::console::RequestCounts;
 use yew::prelude::*;
 
-use crate::location::Location;
+use crate::location::{Column, Location};
 use crate::strings::{self, activity as text};
 use crate::widgets;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Column {
-    Writes,
-    WrittenBytes,
-    Reads,
-    ReadBytes,
-    Others,
-    Failed,
-}
-
-impl Column {
-    pub(crate) const ALL: [Column; 6] = [
-        Column::Writes,
-        Column::WrittenBytes,
-        Column::Reads,
-        Column::ReadBytes,
-        Column::Others,
-        Column::Failed,
-    ];
-
-    /// The column's name in URLs.
-    pub(crate) fn id(self) -> &'static str {
-        match self {
-            Column::Writes => "writes",
-            Column::WrittenBytes => "written_bytes",
-            Column::Reads => "reads",
-            Column::ReadBytes => "read_bytes",
-            Column::Others => "others",
-            Column::Failed => "failed",
-        }
-    }
-
-    fn value(self, counts: &RequestCounts) -> u64 {
-        match self {
-            Column::Writes => counts.writes,
-            Column::WrittenBytes => counts.written_bytes,
-            Column::Reads => counts.reads,
-            Column::ReadBytes => counts.read_bytes,
-            Column::Others => counts.others,
-            Column::Failed => counts.failed,
-        }
+fn column_value(column: Column, counts: &RequestCounts) -> u64 {
+    match column {
+        Column::Writes => counts.writes,
+        Column::WrittenBytes => counts.written_bytes,
+        Column::Reads => counts.reads,
+        Column::ReadBytes => counts.read_bytes,
+        Column::Others => counts.others,
+        Column::Failed => counts.failed,
     }
 }
 
@@ -72,7 +39,7 @@ pub(super) fn ranking_table<'a, K: Ord + 'a>(
     }
     let sort = location.sort.filter(|column| columns.contains(column)).unwrap_or(Column::Writes);
     let mut sums = Vec::from_iter(sums);
-    sums.sort_by_key(|(_, counts)| Reverse((sort.value(counts), counts.read_bytes)));
+    sums.sort_by_key(|(_, counts)| Reverse((column_value(sort, counts), counts.read_bytes)));
     let headers = columns.iter().map(|&column| {
         let target = Location { sort: Some(column), ..location.clone() };
         let link = widgets::tab_link(&target, text::column_title(column), column == sort);
@@ -92,8 +59,10 @@ pub(super) fn ranking_table<'a, K: Ord + 'a>(
 
 fn cell(column: Column, counts: &RequestCounts) -> Html {
     let amount = match column {
-        Column::WrittenBytes | Column::ReadBytes => strings::format_size(column.value(counts)),
-        _ => strings::format_count(column.value(counts)),
+        Column::WrittenBytes | Column::ReadBytes => {
+            strings::format_size(column_value(column, counts))
+        }
+        _ => strings::format_count(column_value(column, counts)),
     };
     html! {
         <td data-label={text::column_title(column)}>

@@ -7,6 +7,7 @@ use coracle_api::console::{MemberResponse, Sample, Timeline, Timing};
 use super::name;
 use super::names::shorten_names;
 use super::scale::Unit;
+use crate::chart_data::{Metric, MissingMember, MissingReason, Series};
 use crate::location::Tab;
 use crate::strings::charts as text;
 use crate::strings::warnings::SLOW_SYNC_MS;
@@ -21,31 +22,6 @@ const LINKS_MAX: usize = 5;
 /// per-link series.
 const MEMBER_NAME_CHARS_MAX: usize = 12;
 const LINK_NAME_CHARS_MAX: usize = 6;
-
-/// The metric that a chart shows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Metric {
-    Requests,
-    AllRequests,
-    RequestsByKind,
-    Traffic,
-    Written,
-    P99Latency,
-    WriteLatency,
-    ReadLatency,
-    MaxLatency,
-    SyncLatency,
-    RoundTrip,
-    Lag,
-    Cpu,
-    Memory,
-    Size,
-    LargestSize,
-    Keys,
-    Watchers,
-    Connections,
-    Leases,
-}
 
 pub(super) fn tab_metrics(tab: Tab) -> [Metric; 3] {
     match tab {
@@ -67,41 +43,9 @@ pub(crate) struct Plot {
     pub(crate) missing_members: Vec<MissingMember>,
 }
 
-#[derive(Debug, PartialEq)]
-pub(crate) struct MissingMember {
-    pub(crate) name: String,
-    /// The time from which the member is missing. If `None`, it may be missing at any time.
-    pub(crate) since_ms: Option<u64>,
-}
-
 pub(crate) struct Limit {
     pub(crate) value: f64,
     pub(crate) label: String,
-}
-
-#[derive(Default)]
-pub(crate) struct Series {
-    pub(crate) name: String,
-    /// The short name shown at the end of the line.
-    pub(crate) label: String,
-    /// Keyed by the start of the step. Steps in which nothing was measured have no entry.
-    pub(crate) values: BTreeMap<u64, f64>,
-    /// Why the member's values may be missing.
-    pub(crate) missing_reason: Option<MissingReason>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MissingReason {
-    NoResponse,
-    /// The member does not record this metric, because of its flags, or its stored history predates
-    /// the metric.
-    NotRecorded,
-}
-
-impl Series {
-    pub(crate) fn max_value(&self) -> f64 {
-        self.values.values().copied().fold(0.0, f64::max)
-    }
 }
 
 pub(crate) fn plot(metric: Metric, members: &[Member], quota: Option<u64>) -> Plot {

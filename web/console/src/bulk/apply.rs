@@ -7,10 +7,10 @@ use coracle_api::console::Data;
 use yew::prelude::*;
 
 use super::plan::{Group, Plan, batches};
-use crate::api::Error;
+use crate::error::Error;
 use crate::load::use_task;
 use crate::strings::bulk as text;
-use crate::{browser, widgets};
+use crate::{browser, key_label, widgets};
 
 #[derive(Clone, Properties, PartialEq)]
 pub(super) struct Props {
@@ -62,7 +62,7 @@ pub(super) fn ApplyPlan(props: &Props) -> Html {
                 if let Some(error) = error { { widgets::error(error) } }
                 if !skipped.is_empty() {
                     { widgets::muted_text(&text::skipped_message(skipped.len())) }
-                    { widgets::truncated_key_list(skipped.iter().map(|key| widgets::key(key))) }
+                    { widgets::truncated_key_list(skipped.iter().map(|it| key_label::markup(it))) }
                 }
             } else {
                 { widgets::muted_text(text::NAVIGATION_WARNING) }

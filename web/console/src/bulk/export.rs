@@ -8,8 +8,9 @@ use serde::Serialize;
 use yew::prelude::*;
 
 use super::FILE_BYTES_MAX;
-use crate::api::{Api, Error};
+use crate::api::Api;
 use crate::browser::Download;
+use crate::error::Error;
 use crate::load::use_progress;
 use crate::strings::bulk as text;
 use crate::widgets;

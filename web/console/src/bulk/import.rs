@@ -15,11 +15,12 @@ use yew::prelude::*;
 use super::FILE_BYTES_MAX;
 use super::plan::{Caveat, Effect, Group, Plan, SkippedKey, Source, Step, batches};
 use super::preview::Preview;
-use crate::api::{Api, Error};
-use crate::browser;
+use crate::api::Api;
+use crate::error::Error;
 use crate::load::use_progress;
 use crate::strings::bulk as text;
 use crate::widgets::{self, muted_text};
+use crate::{browser, key_label};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -55,7 +56,9 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
             { muted_text(&text::file_summary(&file.name(), count, equal)) }
             if !too_large.is_empty() {
                 { widgets::error_message(Some(&text::too_large(too_large.len(), max_bytes))) }
-                { widgets::truncated_key_list(too_large.iter().map(|it| widgets::key(&it.key))) }
+                { widgets::truncated_key_list(
+                    too_large.iter().map(|it| key_label::markup(&it.key)),
+                ) }
             }
             if !has_values && equal < count { { muted_text(text::KEYS_ONLY_HINT) } }
         </Preview>

@@ -2,7 +2,8 @@
 
 use coracle_api::console::{Data, Edit, EditKeys, Undo};
 
-use crate::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 
 /// The maximum number of keys and of bytes per request. The byte limit amounts to 256 KiB in
 /// base64.

@@ -11,7 +11,7 @@ use crate::access::use_access;
 use crate::controls::{Details, checkbox};
 use crate::strings::bulk as text;
 use crate::values::{Diff, DiffSide};
-use crate::{escapes, widgets};
+use crate::{escapes, key_label, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -113,7 +113,7 @@ fn group_label(Group { caveat, effect }: Group, keys: usize) -> String {
 
 fn skipped_list(skipped: &[SkippedKey]) -> Html {
     let item = |SkippedKey { key, reason }: &SkippedKey| {
-        html! { <span>{ widgets::key(key) }{ ": " }{ reason }</span> }
+        html! { <span>{ key_label::markup(key) }{ ": " }{ reason }</span> }
     };
     html! {
         if !skipped.is_empty() {

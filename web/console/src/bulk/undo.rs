@@ -7,7 +7,8 @@ use yew::prelude::*;
 
 use super::plan::{Caveat, Effect, Group, Plan, SkippedKey, Source, Step};
 use super::preview::Preview;
-use crate::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 use crate::load::use_progress;
 use crate::location::UndoScope;
 use crate::strings::bulk as text;

@@ -4,14 +4,15 @@ use coracle_api::console::{Data, GetPastChanges, PastChange};
 use yew::prelude::*;
 
 use crate::access::UndoLink;
-use crate::api::{Api, Error};
+use crate::api::Api;
 use crate::controls::Details;
+use crate::error::Error;
 use crate::load::use_load;
 use crate::location::{HistoryTab, Location, UndoScope, View};
 use crate::strings::history as text;
 use crate::strings::keys::more_keys;
 use crate::values::{Diff, DiffSide};
-use crate::{browser, widgets};
+use crate::{browser, key_label, widgets};
 
 /// The number of revisions per page, and how many of those on the first page are newer than the
 /// selected revision.
@@ -125,7 +126,7 @@ fn entry(change: &PastChange) -> Html {
                 { text::change_summary(change, only.is_some()) }
             </span>
             { if only.is_some() || change.prefix.is_empty() { " " } else { text::WITH_PREFIX } }
-            { widgets::key(&change.prefix) }
+            { key_label::markup(&change.prefix) }
         </>
     };
     let content = only
@@ -155,7 +156,7 @@ fn multi_key_details(change: &PastChange) -> Html {
     let more = (change.puts + change.deletions).saturating_sub(change.keys.len() as u64);
     let item = |key: &Data| {
         html! {
-            <Details summary={widgets::key(key)}>
+            <Details summary={key_label::markup(key)}>
                 { single_key_details(key, change.revision) }
             </Details>
         }

@@ -8,12 +8,12 @@ use yew::prelude::*;
 use crate::access::UndoLink;
 use crate::bulk::Exporter;
 use crate::controls::Details;
-use crate::keys::SearchResults;
 use crate::load::use_load;
 use crate::location::Location;
+use crate::search_results::SearchResults;
 use crate::strings::history as text;
 use crate::values::Value;
-use crate::widgets;
+use crate::{key_label, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -28,7 +28,7 @@ pub(super) fn KeysAtRevision(Props { prefix, revision, point_in_time }: &Props) 
     let exports = use_state(|| 0_u32);
     let count = *exports;
     let item = use_callback(*revision, |key: Data, &revision| {
-        let summary = widgets::key(&key);
+        let summary = key_label::markup(&key);
         html! {
             <Details {summary}><ValueAtRevision request={GetKey { key, revision }} /></Details>
         }

@@ -15,7 +15,7 @@ use crate::history::DeletedKeys;
 use crate::location::{Location, View};
 use crate::poll::use_poll;
 use crate::strings::{self, keys as text};
-use crate::{escapes, widgets};
+use crate::{escapes, key_label, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -158,7 +158,7 @@ fn item(item: &KeyListItem, location: &Location) -> Html {
         <li key={target.fragment()}>
             <a href={target.fragment()} aria-current={(target == *location).then_some("true")}
                 class={classes!(matches!(item, KeyListItem::Folder { .. }).then_some("is-folder"))}>
-                <span class="bytes">{ widgets::format_key(short) }</span>
+                <span class="bytes">{ key_label::text(short) }</span>
                 <span class="bytes preview">{ preview }</span>
                 <span class="faint">{ amount }</span>
             </a>

@@ -7,7 +7,7 @@ use coracle_web::dom;
 use yew::prelude::*;
 
 use super::prefix::{PrefixField, Props};
-use crate::api::Error;
+use crate::error::Error;
 use crate::poll::use_poller;
 use crate::strings::keys as text;
 use crate::{escapes, widgets};

@@ -8,7 +8,7 @@ use crate::controls::{BytesInput, use_bytes_input};
 use crate::location::{Location, View};
 use crate::poll::{RETRY_DELAY_MS, refresh_delay, use_poll};
 use crate::strings::{self, callers as text};
-use crate::{escapes, widgets};
+use crate::{escapes, key_label, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -50,7 +50,7 @@ fn row(lock: &Lock) -> Html {
     let more = (lock.waiter_count as usize).saturating_sub(lock.waiters.len());
     html! {
         <tr>
-            <th scope="row">{ widgets::link(&keys, widgets::key(&lock.name)) }</th>
+            <th scope="row">{ widgets::link(&keys, key_label::markup(&lock.name)) }</th>
             <td data-label={holder}>{ render_contender(&lock.holder) }</td>
             <td data-label={waiters}>
                 if lock.waiters.is_empty() { { widgets::muted_text(strings::NONE) } }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`browser`] | the keys under a prefix |
 //! | [`prefix`] | the prefix input |
-//! | [`toolbar`], [`search_results`] | the search, and the buttons for export and import |
+//! | [`toolbar`] | the search, and the buttons for export and import |
 //! | [`key`], [`history`] | one key |
 //! | [`editor`], [`unsaved`] | creating and changing a key |
 //! | [`changes`] | the latest changes |
@@ -20,7 +20,6 @@ mod lease_actions;
 mod leases;
 mod locks;
 mod prefix;
-mod search_results;
 mod toolbar;
 pub(super) mod unsaved;
 
@@ -28,7 +27,6 @@ pub(super) use self::browser::KeyBrowser;
 pub(super) use self::changes::ChangeList;
 pub(super) use self::leases::Leases;
 pub(crate) use self::locks::LockList;
-pub(super) use self::search_results::SearchResults;
 
 /// The poll interval of lists.
 const POLL_INTERVAL_MS: u32 = 1_000;

@@ -5,12 +5,12 @@ use coracle_web::dom;
 use web_sys::File;
 use yew::prelude::*;
 
-use super::SearchResults;
 use crate::access::use_access;
 use crate::bulk::{Exporter, Importer};
 use crate::location::{Location, View};
+use crate::search_results::SearchResults;
 use crate::strings::keys as text;
-use crate::{browser, escapes, widgets};
+use crate::{browser, escapes, key_label, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -47,7 +47,7 @@ pub(super) fn Toolbar(Props { prefix }: &Props) -> Html {
         move || browser::click(&file_field)
     };
     let item = use_callback(prefix.clone(), |key: Data, prefix| {
-        let name = widgets::key(&key);
+        let name = key_label::markup(&key);
         widgets::link(&Location { key, ..Location::new(View::Keys, prefix) }, name)
     });
     let search = Search { prefix: prefix.clone(), text: Data::clone(&query), ..Search::default() };

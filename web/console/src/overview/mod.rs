@@ -32,7 +32,7 @@ pub(crate) use self::trends::BackupLagHistory;
 use self::trends::HistoryCharts;
 use self::usage::Prefixes;
 use crate::activity::{DAY_SECS, DEFAULT_PERIOD_SECS, TimelineCache};
-use crate::api::Error;
+use crate::error::Error;
 use crate::history::DeletedKeys;
 use crate::poll::use_poll;
 use crate::strings::health::Health;

@@ -5,7 +5,7 @@ use coracle_ctl::prefix_range;
 use yew::{Html, html};
 
 use super::escape_hidden;
-use crate::widgets;
+use crate::key_label;
 
 /// Indexed by [`Grant::access`].
 pub(crate) const ACCESS_LEVELS: [&str; 3] = ["read", "write", "read and write"];
@@ -78,12 +78,12 @@ pub(crate) fn revoked_message(what: &str) -> String {
 pub(crate) fn permission_of_role(role: &str, grant: &Grant) -> String {
     escape_hidden(&format!(
         "the permission of {role} to {}",
-        describe_grant(grant, widgets::format_key).concat()
+        describe_grant(grant, key_label::text).concat()
     ))
 }
 
 pub(crate) fn permission(grant: &Grant) -> Html {
-    html! { <>{ "may " }{ for describe_grant(grant, widgets::key) }</> }
+    html! { <>{ "may " }{ for describe_grant(grant, key_label::markup) }</> }
 }
 
 /// The pieces of a description such as `read the prefix /app/`. `name` formats a key.

@@ -3,8 +3,8 @@
 use coracle_api::console::{CallerId, Grouping};
 
 use super::{count_with_noun, format_caller, format_count, format_size};
-use crate::activity::Column;
 use crate::browser::{format_local_time, unix_seconds};
+use crate::location::Column;
 
 pub(crate) const PERIOD: &str = "Period";
 pub(crate) const NOW: &str = "Now";

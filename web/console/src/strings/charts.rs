@@ -4,8 +4,8 @@ use coracle_api::console::{Deletion, TimelineEvent, TimelineEventKind};
 use coracle_ctl::findings::display::join_list;
 
 use super::{count_with_noun, escape_hidden, format_caller};
-use crate::activity::series::{Metric, MissingMember, MissingReason, Series};
 use crate::browser::format_hour_minute;
+use crate::chart_data::{Metric, MissingMember, MissingReason, Series};
 use crate::escapes;
 use crate::location::Tab;
 

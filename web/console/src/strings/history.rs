@@ -5,8 +5,8 @@ use yew::{Html, html};
 
 use super::keys::key_count;
 use crate::browser::format_local_time;
+use crate::key_label;
 use crate::location::UndoScope;
-use crate::widgets::key;
 
 pub(crate) const HISTORY: &str = "History";
 pub(crate) const PREFIX: &str = "Prefix";
@@ -73,7 +73,10 @@ pub(crate) fn undo_heading(target: &PlanUndo, scope: UndoScope, point_in_time: &
     };
     let what = [subject, if target.prefix.is_empty() { "" } else { joint }].concat();
     html! {
-        <>{ "Bring " }{ what }{ key(&target.prefix) }{ format!(" back to {point_in_time}.") }</>
+        <>
+            { "Bring " }{ what }{ key_label::markup(&target.prefix) }
+            { format!(" back to {point_in_time}.") }
+        </>
     }
 }
 
@@ -100,7 +103,7 @@ pub(crate) fn deletion_summary(change: &PastChange) -> Html {
     html! {
         <>
             { key_count(change.deletions) }
-            if !change.prefix.is_empty() { { WITH_PREFIX }{ key(&change.prefix) } }
+            if !change.prefix.is_empty() { { WITH_PREFIX }{ key_label::markup(&change.prefix) } }
             { " were deleted" }
         </>
     }

@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use wasm_bindgen::prelude::*;
 
 use super::lines::Line;
-use crate::api::Error;
+use crate::error::Error;
 
 #[wasm_bindgen(raw_module = "./values/load.js")]
 extern "C" {

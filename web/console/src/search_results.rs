@@ -5,7 +5,8 @@ use std::cell::RefCell;
 use coracle_api::console::{Data, Search};
 use yew::prelude::*;
 
-use crate::api::{Api, Error};
+use crate::api::Api;
+use crate::error::Error;
 use crate::load::{Refresh, use_refreshed_load};
 use crate::strings::keys as text;
 use crate::{browser, escapes, widgets};
