@@ -66,18 +66,12 @@ pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
 
 /// Parses text that the user is still typing. Invalid escape sequences are taken literally.
 pub(crate) fn parse_lenient(text: &str) -> Data {
-    unescape(text, b'\\', parse_escape)
-}
-
-/// Replaces each escape sequence with its byte. A sequence is `introducer` followed by input that
-/// `read` accepts.
-pub(crate) fn unescape(text: &str, introducer: u8, read: fn(&mut Bytes) -> Option<u8>) -> Data {
     let mut bytes = Vec::new();
     let mut rest = text.bytes();
     while let Some(mut byte) = rest.next() {
         let mut ahead = rest.clone();
-        if byte == introducer
-            && let Some(escaped) = read(&mut ahead)
+        if byte == b'\\'
+            && let Some(escaped) = parse_escape(&mut ahead)
         {
             byte = escaped;
             rest = ahead;
@@ -98,7 +92,7 @@ fn parse_escape(rest: &mut Bytes) -> Option<u8> {
 }
 
 /// Reads two hexadecimal digits.
-pub(crate) fn parse_hex_byte(digits: &mut Bytes) -> Option<u8> {
+fn parse_hex_byte(digits: &mut Bytes) -> Option<u8> {
     let mut digit = || char::from(digits.next()?).to_digit(16);
     Some((digit()? * 16 + digit()?) as u8)
 }

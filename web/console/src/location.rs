@@ -4,8 +4,10 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 
 use coracle_api::console::{CallerId, Data, Grouping, TimelineEventKind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
-use crate::escapes::{parse_hex_byte, unescape};
+/// The bytes that a parameter's value escapes. Typical keys stay readable.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum View {
@@ -249,7 +251,7 @@ impl Location {
         let bytes = |name: &str| {
             let value = params().find_map(|param| param.strip_prefix(name)?.strip_prefix('='));
             // The browser's `decodeURIComponent` would reject bytes that are not UTF-8.
-            unescape(value.unwrap_or_default(), b'%', parse_hex_byte)
+            Data(percent_decode_str(value.unwrap_or_default()).collect())
         };
         let text = |name| String::from_utf8(bytes(name).0).unwrap_or_default();
         let view = View::ALL.into_iter().find(|view| params().any(|param| param == view.id()));
@@ -285,13 +287,7 @@ impl Location {
         let mut text = format!("#{}", self.view.id());
         let mut add = |name: &str, bytes: &[u8]| {
             if !bytes.is_empty() {
-                _ = write!(text, "&{name}=");
-            }
-            for byte in bytes {
-                match byte.is_ascii_alphanumeric() || b"/-_.".contains(byte) {
-                    true => text.push(char::from(*byte)),
-                    false => _ = write!(text, "%{byte:02X}"),
-                }
+                _ = write!(text, "&{name}={}", percent_encode(bytes, ESCAPED));
             }
         };
         add("prefix", &self.prefix);
