@@ -24,15 +24,15 @@ pub(crate) mod subscribers;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Flight, Lab, NodeNumber};
+use coracle_ring::geometry::{Geometry, LayoutPlan};
+use coracle_ring::plane::Viewport;
 
 pub use self::control::{ActionSink, ViewControl, use_actions, use_view, use_view_control};
 pub(crate) use self::control::{DETAILS_ID, ViewStore};
-use self::layout::geometry::{Geometry, LayoutPlan};
 use self::live::LiveCluster;
 use self::notices::Notice;
 use self::presentation::Presentation;
 use crate::dom::Theme;
-use crate::model::Viewport;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterView {

@@ -4,10 +4,10 @@
 use coracle_lab::protocol::NodeNumber;
 use coracle_lab::queries::activity::Call;
 use coracle_lessons::symbol::{Focus, Symbol};
+use coracle_ring::geometry;
 
 use super::ClusterView;
 use super::cluster::leader;
-use super::layout::geometry;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Presentation {

@@ -1,9 +1,8 @@
 //! Draws shapes on the canvas over the ring.
 
+use coracle_ring::plane::Point;
 use wasm_bindgen::JsCast;
 use web_sys::{CanvasRenderingContext2d, HtmlCanvasElement, Path2d};
-
-use crate::model::Point;
 
 pub(crate) struct Canvas {
     element: HtmlCanvasElement,

@@ -1,9 +1,9 @@
 //! Measures elements, for layouts that style sheets cannot express.
 
+use coracle_ring::plane::{Rect, Viewport};
 use web_sys::Element;
 
 use super::{document, element, root, set_attribute, window};
-use crate::model::{Rect, Viewport};
 
 /// The font sizes of pictures, in `rem`.
 const FONT_SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];

@@ -28,6 +28,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use coracle_ring::plane::Point;
 use gloo_timers::future::TimeoutFuture;
 use js_sys::{Array, Math, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -37,8 +38,6 @@ use web_sys::{
     HtmlInputElement, HtmlSelectElement, HtmlTextAreaElement, KeyboardEvent, MouseEvent,
     PointerEvent, ResizeObserver, Url, Window,
 };
-
-use crate::model::Point;
 
 /// The browser's window. Every page has one, so this never panics.
 pub fn window() -> Window {

@@ -1,13 +1,11 @@
 //! Plain data types that the state and the UI strings share.
 
-mod geometry;
 pub(crate) mod logs;
 pub(crate) mod stores;
 mod tour;
 
 use coracle_lessons::lesson::Picture;
 
-pub(crate) use self::geometry::{Point, Rect, Viewport};
 pub(crate) use self::tour::TourStep;
 
 /// Which of a tab's two clusters is meant.

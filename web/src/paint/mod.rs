@@ -5,6 +5,8 @@
 pub(crate) mod tags;
 
 use coracle_lab::protocol::{Condition, MessageKind};
+use coracle_ring::geometry::Geometry;
+use coracle_ring::plane::Point;
 use yew::platform::spawn_local;
 
 use self::tags::MessageTag;
@@ -12,10 +14,8 @@ use crate::cluster_view::Selection;
 use crate::cluster_view::components::node::{ARC_LENGTH, arc_id};
 use crate::cluster_view::components::popover::{POPOVER_ID, PopoverPlacer};
 use crate::cluster_view::components::ring::MESSAGE_CANVAS_ID;
-use crate::cluster_view::layout::geometry::Geometry;
 use crate::control::Controller;
 use crate::dom::canvas::{Canvas, Shape, ShapeStyle};
-use crate::model::Point;
 use crate::state::State;
 use crate::state::playback::clip::{ClipCommand, ClipPlayer};
 use crate::state::playback::flights::{DotPosition, FrameTime, MessageDot};

@@ -3,11 +3,11 @@
 
 use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
+use coracle_ring::geometry::{CHAR_WIDTH, Geometry};
+use coracle_ring::plane::{Point, Rect};
 
 use crate::cluster_view::components::node::term_class;
 use crate::cluster_view::components::ring::{MESSAGE_LABELS_ID, MESSAGE_LABELS_MAX};
-use crate::cluster_view::layout::geometry::{CHAR_WIDTH, Geometry};
-use crate::model::{Point, Rect};
 use crate::state::State;
 use crate::state::playback::flights::{self, DotPosition, FrameTime};
 use crate::strings::raft;

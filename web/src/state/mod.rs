@@ -45,6 +45,7 @@ use std::rc::Rc;
 
 use coracle_lab::protocol::StorageReason;
 use coracle_lessons::lesson::Entry;
+use coracle_ring::plane::Viewport;
 
 use self::classroom::Classroom;
 use self::clusters::Clusters;
@@ -60,7 +61,6 @@ pub(crate) use self::reduce::Msg;
 use self::runs::CommandRuns;
 use self::workspace::Workspace;
 use crate::cluster_view::ClusterView;
-use crate::model::Viewport;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {

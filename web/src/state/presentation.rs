@@ -4,12 +4,12 @@ use coracle_lab::queries::activity::Call;
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::play::recording::LatestCall;
 use coracle_lessons::symbol::{Focus, Symbol};
+use coracle_ring::geometry;
 
 use super::State;
 use super::classroom::ClassroomView;
 use super::display::{needs_repair, solution_uses};
 use super::guide::ScenarioGuide;
-use crate::cluster_view::layout::geometry;
 use crate::cluster_view::presentation::{ClickPrompt, Presentation, TerminalDisplay, ViewContext};
 use crate::model::{Tab, TourStep};
 

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, NodeNumber, PacketId, Report, Speed};
+use coracle_ring::plane::Viewport;
 
 use super::classroom::{ClassroomMsg, ClassroomView};
 use super::confirmation::Confirmation;
@@ -16,7 +17,7 @@ use super::runs::{self, OutputSource};
 use super::workspace::{self, SidePanelContent, Workspace};
 use super::{PlaybackMsg, State};
 use crate::cluster_view::{PopoverMode, Selection, ViewMsg};
-use crate::model::{ClusterRole, Viewport};
+use crate::model::ClusterRole;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Msg {

@@ -2,11 +2,12 @@
 
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Picture;
+use coracle_ring::plane::Viewport;
 
 use super::State;
 use super::operation::Operation;
 use crate::cluster_view::Selection;
-use crate::model::{Tab, Viewport};
+use crate::model::Tab;
 
 /// A window narrower or shorter than this gets the compact layout. Sizes are in `rem`.
 const WIDTH_MIN_REM: f64 = 60.0;

@@ -1,10 +1,10 @@
 //! Draws a client in the cluster diagram.
 
 use coracle_lab::protocol::{ClientView, Condition};
+use coracle_ring::geometry::ClientSlot;
 use yew::prelude::*;
 
 use super::node::badge;
-use crate::cluster_view::layout::geometry::ClientSlot;
 use crate::cluster_view::{Selection, use_view, use_view_control};
 use crate::strings::classroom;
 

@@ -3,11 +3,11 @@
 use std::f64::consts::FRAC_PI_2;
 
 use coracle_lab::protocol::{LinkView, NodeNumber};
+use coracle_ring::geometry::{CHAR_WIDTH, Geometry};
+use coracle_ring::plane::Point;
 use yew::prelude::*;
 
-use crate::cluster_view::layout::geometry::{CHAR_WIDTH, Geometry};
 use crate::cluster_view::{Selection, use_view, use_view_control};
-use crate::model::Point;
 use crate::shapes;
 use crate::strings::{panels, raft};
 

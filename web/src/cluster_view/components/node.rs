@@ -8,12 +8,12 @@ use coracle_core::trace::Role;
 use coracle_lab::availability;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
 use coracle_lessons::symbol::{FocusPart, Symbol};
+use coracle_ring::geometry::{Geometry, NodeSlot, RequestSpace};
 use yew::prelude::*;
 
 use super::node_label::{NodeLabels, NodeNote, NoteKind};
 use super::tally::TWO_LINE_HEIGHT_MIN;
 use crate::cluster_view::cluster::drawn_role;
-use crate::cluster_view::layout::geometry::{Geometry, NodeSlot, RequestSpace};
 use crate::cluster_view::live::MemberLabel;
 use crate::cluster_view::{ClusterView, Selection, use_view, use_view_control};
 use crate::model::logs::PendingEntry;

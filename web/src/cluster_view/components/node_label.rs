@@ -1,12 +1,12 @@
 //! A node's labels, drawn outside the ring: its role, its term, and a note.
 
 use coracle_lab::protocol::NodeNumber;
-use yew::prelude::*;
-
-use crate::cluster_view::layout::geometry::{
+use coracle_ring::geometry::{
     CHAR_WIDTH, Geometry, LabelDetail, LabelSide, NodeSlot, ROLE_LINE_HEIGHT,
 };
-use crate::model::Point;
+use coracle_ring::plane::Point;
+use yew::prelude::*;
+
 use crate::strings;
 
 /// The gap between the role and the term.

@@ -2,14 +2,14 @@
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, NodeNumber};
+use coracle_ring::geometry::{Geometry, LabelDetail};
+use coracle_ring::partition_line::{self, PartitionLine, line_boxes};
+use coracle_ring::plane::{Point, Rect};
 use yew::prelude::*;
 
 use super::terminal_shape::call_line;
-use crate::cluster_view::layout::geometry::{Geometry, LabelDetail};
 use crate::cluster_view::layout::groups;
-use crate::cluster_view::layout::partition_line::{self, PartitionLine, line_boxes};
 use crate::cluster_view::use_view;
-use crate::model::{Point, Rect};
 use crate::strings::raft as text;
 
 #[component]

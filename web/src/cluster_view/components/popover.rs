@@ -1,5 +1,6 @@
 //! The popover with the actions for the selected node, link, client or message.
 
+use coracle_ring::plane::{Point, Rect};
 use yew::prelude::*;
 
 use super::ring::STAGE_AREA_ID;
@@ -9,7 +10,6 @@ use crate::cluster_view::{
 };
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
-use crate::model::{Point, Rect};
 use crate::strings::labels::{CLOSE, stage as text};
 
 pub(crate) const POPOVER_ID: &str = "popover";

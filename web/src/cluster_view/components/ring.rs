@@ -6,6 +6,8 @@
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, CLIENT, Condition, NodeNumber};
 use coracle_lessons::symbol::{FocusPart, Symbol};
+use coracle_ring::geometry::Geometry;
+use coracle_ring::plane::{Point, Viewport};
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;
@@ -14,13 +16,11 @@ use super::node::NodeShape;
 use super::partition::PartitionOverlay;
 use super::tally::Tallies;
 use super::terminal_shape::TerminalShape;
-use crate::cluster_view::layout::geometry::Geometry;
 use crate::cluster_view::layout::stroke;
 use crate::cluster_view::{
     ActionSink, Selection, ViewControl, ViewMsg, use_actions, use_view, use_view_control,
 };
 use crate::dom;
-use crate::model::{Point, Viewport};
 use crate::strings::labels::faults::DRAW_ACROSS_HINT;
 
 pub(super) const STAGE_AREA_ID: &str = "stage-area";

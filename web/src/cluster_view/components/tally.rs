@@ -1,11 +1,11 @@
 //! The tally: a box next to a leader that counts the replicas of its oldest uncommitted entry.
 
 use coracle_lessons::symbol::Symbol;
+use coracle_ring::plane::Rect;
 use yew::prelude::*;
 
 use super::node::term_class;
 use crate::cluster_view::use_view;
-use crate::model::Rect;
 use crate::model::logs::PendingEntry;
 use crate::strings::raft as text;
 

@@ -1,11 +1,11 @@
 //! Draws the terminal as a client: its latest request, the receiving node, and the response.
 
 use coracle_lab::protocol::CLIENT;
+use coracle_ring::plane::Point;
 use yew::prelude::*;
 
 use crate::cluster_view::presentation::TerminalDisplay;
 use crate::cluster_view::{ClusterView, use_view};
-use crate::model::Point;
 use crate::strings::pictures::ellipsize;
 use crate::strings::raft as text;
 

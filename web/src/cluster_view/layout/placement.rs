@@ -1,7 +1,7 @@
 //! Positions a popover: next to its anchor, inside the window, and covering as little of the
 //! picture as possible.
 
-use crate::model::{Point, Rect};
+use coracle_ring::plane::{Point, Rect};
 
 /// The distance from the anchor, and from the edges of the window.
 const ANCHOR_GAP: f64 = 10.0;

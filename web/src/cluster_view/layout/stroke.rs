@@ -1,9 +1,8 @@
 //! Turns a line that the visitor has drawn across the ring into the groups of a partition.
 
 use coracle_lab::protocol::NodeNumber;
-
-use super::geometry::{Geometry, NodeSlot};
-use crate::model::Point;
+use coracle_ring::geometry::{Geometry, NodeSlot};
+use coracle_ring::plane::Point;
 
 /// The length by which a stroke is extended. It exceeds the width of any picture.
 const EXTENSION_LENGTH: f64 = 10_000.0;
@@ -49,12 +48,16 @@ fn separates(line: &[Point], from: Point, to: Point) -> bool {
 mod tests {
     use std::f64::consts::TAU;
 
-    use super::super::geometry::ring;
+    use coracle_ring::geometry::LayoutPlan;
+    use coracle_ring::plane::Viewport;
+
     use super::*;
 
     #[test]
     fn line_or_loop_partitions_the_ring_but_short_stroke_does_not() {
-        let ring = ring((540.0, 490.0), 5, &[]);
+        let viewport = Viewport { width: 540.0, height: 490.0, rem: 16.0 };
+        let nodes = (1..=5).collect();
+        let ring = Geometry::new(LayoutPlan { viewport, nodes, ..LayoutPlan::default() });
         let between = |a, b| ring.position(a).unwrap().lerp(ring.position(b).unwrap(), 0.5);
         let (top, bottom) = (between(1, 5), between(3, 4));
         let across = |from, to| groups(&ring, &[from, to].map(|it| top.lerp(bottom, it)));

@@ -8,9 +8,8 @@
 use std::collections::BTreeMap;
 
 use coracle_lab::protocol::{Flight, Frame, LinkView, MILLISECOND, MessageKind, Nanos, PacketId};
-
-use crate::cluster_view::layout::geometry::Geometry;
-use crate::model::Point;
+use coracle_ring::geometry::Geometry;
+use coracle_ring::plane::Point;
 
 /// The minimum time for which a message is drawn, in wall-clock milliseconds.
 pub(crate) const VISIBLE_MS_MIN: f64 = 320.0;
@@ -277,6 +276,8 @@ fn is_heartbeat(flight: &Flight) -> bool {
 #[cfg(test)]
 mod tests {
     use coracle_lab::protocol::{Lab, Message};
+    use coracle_ring::geometry::LayoutPlan;
+    use coracle_ring::plane::Viewport;
 
     use super::*;
 
@@ -291,7 +292,8 @@ mod tests {
     }
 
     fn ring() -> Geometry {
-        crate::cluster_view::layout::geometry::ring((800.0, 600.0), 2, &[])
+        let viewport = Viewport { width: 800.0, height: 600.0, rem: 16.0 };
+        Geometry::new(LayoutPlan { viewport, nodes: vec![1, 2], ..LayoutPlan::default() })
     }
 
     #[test]

@@ -2,83 +2,83 @@
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Point {
-    pub(crate) x: f64,
-    pub(crate) y: f64,
+    pub x: f64,
+    pub y: f64,
 }
 
 impl Point {
-    pub(crate) fn distance(self, other: Point) -> f64 {
+    pub fn distance(self, other: Point) -> f64 {
         ((self.x - other.x).powi(2) + (self.y - other.y).powi(2)).sqrt()
     }
 
     /// The direction to `other`, in radians.
-    pub(crate) fn heading(self, other: Point) -> f64 {
+    pub fn heading(self, other: Point) -> f64 {
         (other.y - self.y).atan2(other.x - self.x)
     }
 
     /// The point at `distance` from this one in the direction `heading`, which is in radians.
-    pub(crate) fn moved_towards(self, heading: f64, distance: f64) -> Point {
+    pub fn moved_towards(self, heading: f64, distance: f64) -> Point {
         Point { x: self.x + distance * heading.cos(), y: self.y + distance * heading.sin() }
     }
 
     /// The cross product with the line from `start` to `end`, which is proportional to the signed
     /// distance from it.
-    pub(crate) fn offset_from(self, start: Point, end: Point) -> f64 {
+    pub fn offset_from(self, start: Point, end: Point) -> f64 {
         (end.y - start.y) * (self.x - start.x) - (end.x - start.x) * (self.y - start.y)
     }
 
-    pub(crate) fn is_left_of(self, start: Point, end: Point) -> bool {
+    pub fn is_left_of(self, start: Point, end: Point) -> bool {
         self.offset_from(start, end) > 0.0
     }
 
     /// Interpolates linearly: the point at the fraction `part` of the way to `other`.
-    pub(crate) fn lerp(self, other: Point, part: f64) -> Point {
+    pub fn lerp(self, other: Point, part: f64) -> Point {
         Point { x: self.x + (other.x - self.x) * part, y: self.y + (other.y - self.y) * part }
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Rect {
-    pub(crate) x: f64,
-    pub(crate) y: f64,
-    pub(crate) width: f64,
-    pub(crate) height: f64,
+pub struct Rect {
+    pub x: f64,
+    pub y: f64,
+    pub width: f64,
+    pub height: f64,
 }
 
 impl Rect {
-    pub(crate) fn centred(centre: Point, width: f64, height: f64) -> Rect {
+    pub fn centred(centre: Point, width: f64, height: f64) -> Rect {
         Rect { x: centre.x - width / 2.0, y: centre.y - height / 2.0, width, height }
     }
 
-    pub(crate) fn right(self) -> f64 {
+    pub fn right(self) -> f64 {
         self.x + self.width
     }
 
-    pub(crate) fn bottom(self) -> f64 {
+    pub fn bottom(self) -> f64 {
         self.y + self.height
     }
 
-    pub(crate) fn centre(self) -> Point {
+    pub fn centre(self) -> Point {
         Point { x: self.x + self.width / 2.0, y: self.y + self.height / 2.0 }
     }
 
     /// The area of the intersection of two rectangles.
-    pub(crate) fn overlap(self, other: Rect) -> f64 {
+    pub fn overlap(self, other: Rect) -> f64 {
         let width = self.right().min(other.right()) - self.x.max(other.x);
         let height = self.bottom().min(other.bottom()) - self.y.max(other.y);
         width.max(0.0) * height.max(0.0)
     }
 
-    pub(crate) fn translated(self, by: Point) -> Rect {
+    pub fn translated(self, by: Point) -> Rect {
         Rect { x: self.x + by.x, y: self.y + by.y, ..self }
     }
 }
 
 /// The space available for a picture, in CSS pixels.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Viewport {
-    pub(crate) width: f64,
-    pub(crate) height: f64,
+pub struct Viewport {
+    pub width: f64,
+    pub height: f64,
     /// The root font size, which is larger in projector mode.
-    pub(crate) rem: f64,
+    pub rem: f64,
 }

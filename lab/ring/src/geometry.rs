@@ -1,42 +1,41 @@
 //! The positions of nodes, labels and clients in the picture of the cluster.
-//! [`super::arrangement`] chooses them.
+//! [`crate::arrangement`] chooses them.
 
 use std::f64::consts::TAU;
 
-use coracle_lab::protocol::{CLIENT, NodeNumber};
-
-use super::partition_line::PartitionLine;
-use crate::model::{Point, Rect, Viewport};
+use crate::partition_line::PartitionLine;
+use crate::plane::{Point, Rect, Viewport};
+use crate::{CLIENT, NodeNumber};
 
 /// The average width of a character in a 12 px label.
-pub(crate) const CHAR_WIDTH: f64 = 6.2;
+pub const CHAR_WIDTH: f64 = 6.2;
 /// The height of a label's line for the role and the term, and of its line for the note.
-pub(crate) const ROLE_LINE_HEIGHT: f64 = 20.0;
-pub(crate) const NOTE_LINE_HEIGHT: f64 = 15.0;
+pub const ROLE_LINE_HEIGHT: f64 = 20.0;
+pub const NOTE_LINE_HEIGHT: f64 = 15.0;
 /// Nodes up to this radius get less padding.
-pub(super) const SMALL_RADIUS: f64 = 20.0;
+pub(crate) const SMALL_RADIUS: f64 = 20.0;
 /// How far a real member's label is shifted outwards, away from the link to the top node.
 const LABEL_SHIFT: f64 = 14.0;
 
 /// The inputs of the layout.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct LayoutPlan {
-    pub(crate) viewport: Viewport,
-    pub(crate) nodes: Vec<NodeNumber>,
+pub struct LayoutPlan {
+    pub viewport: Viewport,
+    pub nodes: Vec<NodeNumber>,
     /// The clients other than the terminal.
-    pub(crate) clients: Vec<NodeNumber>,
+    pub clients: Vec<NodeNumber>,
     /// Whether the nodes are drawn as a compact row below other pictures, instead of as a ring.
-    pub(crate) is_row: bool,
-    pub(crate) request_space: RequestSpace,
+    pub is_row: bool,
+    pub request_space: RequestSpace,
     /// The groups of a partitioned network.
-    pub(crate) groups: Vec<Vec<NodeNumber>>,
+    pub groups: Vec<Vec<NodeNumber>>,
     /// Whether the nodes are real members, which are shown with a table and without a terminal.
-    pub(crate) is_live: bool,
+    pub is_live: bool,
 }
 
 /// Whether the layout reserves space for the terminal's latest request and response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum RequestSpace {
+pub enum RequestSpace {
     /// Always reserve the space, because no terminal panel shows the request and the response.
     Needed,
     #[default]
@@ -47,7 +46,7 @@ pub(crate) enum RequestSpace {
 
 /// The level of detail of the nodes' labels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum LabelDetail {
+pub enum LabelDetail {
     /// The role, the term and a note.
     Full,
     /// Only one item: a fault if there is one, otherwise the votes, otherwise the term.
@@ -58,7 +57,7 @@ pub(crate) enum LabelDetail {
 
 /// The position of a node's label relative to the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum LabelSide {
+pub enum LabelSide {
     Above,
     #[default]
     Below,
@@ -71,58 +70,58 @@ pub(crate) enum LabelSide {
 
 /// A node's position in the layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct NodeSlot {
-    pub(crate) node: NodeNumber,
-    pub(crate) at: Point,
-    pub(crate) side: LabelSide,
+pub struct NodeSlot {
+    pub node: NodeNumber,
+    pub at: Point,
+    pub side: LabelSide,
     /// The area reserved for the node's replica count box, which is shown while it is the leader.
-    pub(crate) tally_area: Option<Rect>,
+    pub tally_area: Option<Rect>,
 }
 
 /// A client's position in the layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct ClientSlot {
-    pub(crate) client: NodeNumber,
+pub struct ClientSlot {
+    pub client: NodeNumber,
     /// The centre of the client's icon.
-    pub(crate) at: Point,
+    pub at: Point,
     /// The bounding box of the icon and its labels.
-    pub(crate) area: Rect,
+    pub area: Rect,
     /// Whether there is space to show what the client is doing.
-    pub(crate) has_details: bool,
+    pub has_details: bool,
 }
 
 /// The layout of the cluster picture. All lengths are in units of `zoom` CSS pixels.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Geometry {
-    pub(crate) plan: LayoutPlan,
-    pub(crate) zoom: f64,
-    pub(crate) width: f64,
-    pub(crate) height: f64,
+pub struct Geometry {
+    pub plan: LayoutPlan,
+    pub zoom: f64,
+    pub width: f64,
+    pub height: f64,
     /// The radius of a node.
-    pub(crate) radius: f64,
-    pub(crate) labels: LabelDetail,
+    pub radius: f64,
+    pub labels: LabelDetail,
     /// The radius of a partition group's shading around a node. It does not touch the next node's
     /// shading.
-    pub(crate) shade_radius: f64,
-    pub(crate) node_slots: Vec<NodeSlot>,
+    pub shade_radius: f64,
+    pub node_slots: Vec<NodeSlot>,
     /// The terminal and the other clients.
-    pub(crate) client_slots: Vec<ClientSlot>,
-    pub(crate) partition_line: Option<PartitionLine>,
+    pub client_slots: Vec<ClientSlot>,
+    pub partition_line: Option<PartitionLine>,
 }
 
 impl Geometry {
     /// Whether the ring has so many nodes that it omits some details.
-    pub(crate) fn is_crowded(&self) -> bool {
+    pub fn is_crowded(&self) -> bool {
         self.plan.nodes.len() > 5
     }
 
     /// The radius of the election timer's arc around a node.
-    pub(crate) fn timer_radius(&self) -> f64 {
+    pub fn timer_radius(&self) -> f64 {
         self.radius + if self.radius > SMALL_RADIUS { 6.0 } else { 4.0 }
     }
 
     /// The bounding box of a node's label, relative to the node's centre.
-    pub(crate) fn label_box(&self, side: LabelSide) -> Rect {
+    pub fn label_box(&self, side: LabelSide) -> Rect {
         let is_beside = matches!(side, LabelSide::Left | LabelSide::Right);
         let (width, height) = match self.labels {
             // A real member's label has one line, because the table next to the ring shows the
@@ -162,7 +161,7 @@ impl Geometry {
     }
 
     /// The bounding boxes of all nodes, labels and clients.
-    pub(super) fn occupied_areas(&self) -> Vec<Rect> {
+    pub(crate) fn occupied_areas(&self) -> Vec<Rect> {
         let size = 2.0 * self.radius;
         let boxes = |it: &NodeSlot| {
             [Rect::centred(it.at, size, size), self.label_box(it.side).translated(it.at)]
@@ -174,40 +173,40 @@ impl Geometry {
             .collect()
     }
 
-    pub(super) fn is_free(&self, wanted: Rect, occupied: &[Rect]) -> bool {
+    pub(crate) fn is_free(&self, wanted: Rect, occupied: &[Rect]) -> bool {
         let is_inside = wanted.x >= 0.0 && wanted.right() <= self.width;
         let is_inside = is_inside && wanted.y >= 0.0 && wanted.bottom() <= self.height;
         is_inside && occupied.iter().all(|other| other.overlap(wanted) < 1.0)
     }
 
     /// How far a text that is centred at `x` must move to the right to be inside the picture.
-    pub(crate) fn text_shift_to_fit(&self, x: f64, text: &str) -> f64 {
+    pub fn text_shift_to_fit(&self, x: f64, text: &str) -> f64 {
         let half = text.chars().count() as f64 * CHAR_WIDTH / 2.0 + 5.0;
         x.min(self.width - half).max(half) - x
     }
 
     /// Converts a point of the stage in CSS pixels to the picture's units.
-    pub(crate) fn unzoomed(&self, point: Point) -> Point {
+    pub fn unzoomed(&self, point: Point) -> Point {
         Point { x: point.x / self.zoom, y: point.y / self.zoom }
     }
 
-    pub(crate) fn tally_area(&self, node: NodeNumber) -> Option<Rect> {
+    pub fn tally_area(&self, node: NodeNumber) -> Option<Rect> {
         self.node_slots.iter().find(|slot| slot.node == node)?.tally_area
     }
 
-    pub(crate) fn client_slot(&self, client: NodeNumber) -> Option<ClientSlot> {
+    pub fn client_slot(&self, client: NodeNumber) -> Option<ClientSlot> {
         self.client_slots.iter().find(|stand| stand.client == client).copied()
     }
 
     /// The centre of a node or of a client.
-    pub(crate) fn position(&self, node: NodeNumber) -> Option<Point> {
+    pub fn position(&self, node: NodeNumber) -> Option<Point> {
         let slot = self.node_slots.iter().find(|slot| slot.node == node);
         slot.map(|slot| slot.at).or_else(|| Some(self.client_slot(node)?.at))
     }
 
     /// The end points of a message's path between two nodes, at their edges. `None` in the row
     /// layout, which has no space for messages.
-    pub(crate) fn message_path(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
+    pub fn message_path(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
         // If the terminal is not drawn, its messages head for the corner where the client panel is.
         let corner = |node| (node == CLIENT).then_some(Point { x: self.width, y: self.height });
         let start = self.position(from).or(corner(from)).filter(|_| !self.plan.is_row)?;
@@ -223,7 +222,7 @@ impl Geometry {
 
     /// The fraction of the segment from `start` to `end` at which it crosses the partition line, if
     /// it does.
-    pub(crate) fn partition_crossing(&self, start: Point, end: Point) -> Option<f64> {
+    pub fn partition_crossing(&self, start: Point, end: Point) -> Option<f64> {
         let cut = self.partition_line?;
         let [before, after] = [start, end].map(|point| point.offset_from(cut.start, cut.end));
         (before * after < 0.0).then(|| before / (before - after))
@@ -231,12 +230,7 @@ impl Geometry {
 
     /// The free area nearest to `wanted` that covers no node, no label and none of the `others`, if
     /// there is one within `distance`.
-    pub(crate) fn free_area_near(
-        &self,
-        wanted: Rect,
-        distance: u32,
-        others: &[Rect],
-    ) -> Option<Rect> {
+    pub fn free_area_near(&self, wanted: Rect, distance: u32, others: &[Rect]) -> Option<Rect> {
         let mut occupied = self.occupied_areas();
         occupied.extend(others);
         let around = |by: u32| {
@@ -248,7 +242,7 @@ impl Geometry {
     }
 
     /// The node at a point, if there is one.
-    pub(crate) fn node_at(&self, point: Point) -> Option<NodeNumber> {
+    pub fn node_at(&self, point: Point) -> Option<NodeNumber> {
         let hit = self.node_slots.iter().find(|slot| slot.at.distance(point) <= self.radius + 8.0);
         hit.map(|slot| slot.node)
     }

@@ -6,13 +6,12 @@
 
 use std::f64::consts::{PI, TAU};
 
-use coracle_lab::protocol::{CLIENT, NodeNumber};
-
-use super::geometry::{
+use crate::geometry::{
     ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, RequestSpace, SMALL_RADIUS,
 };
-use super::partition_line;
-use crate::model::{Point, Rect, Viewport};
+use crate::partition_line;
+use crate::plane::{Point, Rect, Viewport};
+use crate::{CLIENT, NodeNumber};
 
 /// The candidate layouts, best first: a node's radius, and the level of detail of its labels.
 const SIZES: [(f64, LabelDetail); 12] = [
@@ -78,7 +77,7 @@ enum LabelSides {
 }
 
 impl Geometry {
-    pub(crate) fn new(plan: LayoutPlan) -> Geometry {
+    pub fn new(plan: LayoutPlan) -> Geometry {
         let Viewport { width, height, rem } = plan.viewport;
         let zoom = match plan.is_row {
             true => (height / ROW_HEIGHT).min(rem / 16.0),
@@ -393,8 +392,8 @@ fn centre(extents: &[AxisExtent], radius: f64, room: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::geometry::ring;
     use super::*;
+    use crate::geometry::ring;
 
     fn assert_min_node_gap(ring: &Geometry, gap: f64) {
         for (index, NodeSlot { at: one, .. }) in ring.node_slots.iter().enumerate() {

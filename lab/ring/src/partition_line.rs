@@ -2,19 +2,18 @@
 
 use std::f64::consts::FRAC_PI_2;
 
-use coracle_lab::protocol::NodeNumber;
-
-use super::geometry::Geometry;
-use crate::model::{Point, Rect};
+use crate::NodeNumber;
+use crate::geometry::Geometry;
+use crate::plane::{Point, Rect};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct PartitionLine {
-    pub(crate) start: Point,
-    pub(crate) end: Point,
+pub struct PartitionLine {
+    pub start: Point,
+    pub end: Point,
     /// The distance from the line to the centres of the nearest nodes.
-    pub(crate) clearance: f64,
+    pub clearance: f64,
     /// The free area at one end of the line for the label "partition".
-    pub(crate) label_area: Option<Rect>,
+    pub label_area: Option<Rect>,
 }
 
 /// The size of the label "partition".
@@ -22,12 +21,12 @@ const LABEL_WIDTH: f64 = 62.0;
 const LABEL_HEIGHT: f64 = 18.0;
 
 /// Approximates a line with squares of this size, for overlap tests.
-pub(crate) fn line_boxes(start: Point, end: Point, size: f64) -> impl Iterator<Item = Rect> {
+pub fn line_boxes(start: Point, end: Point, size: f64) -> impl Iterator<Item = Rect> {
     (0..=10).map(move |tenth| Rect::centred(start.lerp(end, f64::from(tenth) / 10.0), size, size))
 }
 
 /// The centroid of a group of nodes.
-pub(crate) fn centroid(ring: &Geometry, group: &[NodeNumber]) -> Point {
+pub fn centroid(ring: &Geometry, group: &[NodeNumber]) -> Point {
     let places = || group.iter().filter_map(|node| ring.position(*node));
     let count = places().count().max(1) as f64;
     let x = places().map(|place| place.x).sum::<f64>() / count;
@@ -81,8 +80,8 @@ pub(crate) fn partition_line(ring: &Geometry, groups: &[Vec<NodeNumber>]) -> Opt
 
 #[cfg(test)]
 mod tests {
-    use super::super::geometry::ring;
     use super::*;
+    use crate::geometry::ring;
 
     #[test]
     fn the_line_has_one_group_on_each_side() {
