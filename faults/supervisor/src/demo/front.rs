@@ -36,6 +36,7 @@ use super::{MEMBER_COUNT, random_token};
 use crate::children::ChildState;
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::api::{self, listener_settings};
+use crate::local_cluster::faults::FaultInjector;
 use crate::local_cluster::members::name;
 use crate::local_cluster::network::{self, PartitionMode};
 
@@ -47,6 +48,7 @@ type User<'a> = Option<&'a Arc<Login>>;
 
 pub(super) struct Demo {
     cluster: Arc<LocalCluster>,
+    faults: Arc<FaultInjector>,
     /// The port of each member's console.
     console_ports: Vec<u16>,
     /// The token in the console's URL. Unlike the cluster's own, it does not bypass authentication.
@@ -66,6 +68,7 @@ impl Demo {
         console_ports: Vec<u16>,
     ) -> Demo {
         Demo {
+            faults: FaultInjector::new(cluster.clone()),
             cluster,
             console_ports,
             console_token: random_token(),
@@ -159,7 +162,7 @@ impl Demo {
                 self.change_link(a, b, |link| link.delay = Duration::from_millis(delay.into()))?;
             }
             Fault::Mend(a, b) => self.change_link(a, b, |link| *link = <_>::default())?,
-            Fault::Heal => self.cluster.heal_all().await.map_err(failed)?,
+            Fault::Heal => self.faults.heal_all().await.map_err(failed)?,
         }
         Ok(())
     }
@@ -376,7 +379,7 @@ impl Handler for Demo {
     ) -> HttpReply {
         if request.uri().path().starts_with(api::PATH) {
             self.exchange_console_token(&mut request).await;
-            return self.cluster.handle_request(request).await;
+            return self.faults.handle_request(request).await;
         }
         self.site.respond(request, |call| self.route(call)).await
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use bytes::Bytes;
 use coracle_gateway::responses::{JSON, ok_response};
 use coracle_server::config::settings::KeepaliveConfig;
@@ -13,7 +13,6 @@ use coracle_server::console::site::json;
 use coracle_server::front::body::{HttpReply, RequestBody, full};
 use coracle_server::front::{HttpEndpoints, ListenerSettings};
 use coracle_server::security::browsers::BrowserPolicy;
-use futures_util::FutureExt;
 use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -23,8 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::LocalCluster;
-use super::faults::{Fault, FaultOutcome, FaultRejected, WaitMode};
+use super::faults::{Fault, FaultInjector, FaultOutcome, FaultRejected, WaitMode};
 
 pub(crate) const PATH: &str = "/faults/";
 const MAX_BODY_BYTES: usize = 64 << 10;
@@ -127,7 +125,7 @@ pub(crate) fn listener_settings() -> ListenerSettings {
     }
 }
 
-impl LocalCluster {
+impl FaultInjector {
     pub(crate) async fn handle_request(
         self: &Arc<Self>,
         request: Request<RequestBody>,
@@ -151,7 +149,7 @@ impl LocalCluster {
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         if !token
             .and_then(|it| it.strip_prefix("Bearer "))
-            .is_some_and(|it| self.is_valid_token(it))
+            .is_some_and(|it| self.cluster.is_valid_token(it))
         {
             let text = "the token is missing or belongs to another cluster; send the --token \
                         that this cluster has printed, or its CORACLE_FAULT_TOKEN";
@@ -172,11 +170,7 @@ impl LocalCluster {
             body.ok_or_else(|| invalid("the body is incomplete or over 64 KiB".to_owned()))?;
         let (fault, wait) = parse(verb.name, alias, &body)
             .map_err(|error| invalid(format!("invalid arguments for {}: {error}", verb.name)))?;
-        // Spawn the fault as a task, so that a client that disconnects cannot leave a restart half
-        // done.
-        let cluster = self.clone();
-        let injected = self.runtime.spawn(async move { cluster.inject(fault, wait).await }.boxed());
-        let injected = injected.await.unwrap_or_else(|_| Err(anyhow!("the cluster is stopping")));
+        let injected = self.clone().inject_detached(fault, wait).await;
         injected.map_err(|error| match error.is::<FaultRejected>() {
             true => invalid(error.to_string()),
             false => http_error(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),

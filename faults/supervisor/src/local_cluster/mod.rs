@@ -12,30 +12,30 @@
 pub(crate) mod api;
 pub(crate) mod clients;
 pub(crate) mod faults;
+mod leases;
 pub(crate) mod members;
 pub(crate) mod network;
 mod pipe;
 pub(crate) mod recorder;
 mod script;
 mod settle;
+mod topology;
 pub(crate) mod traffic;
 mod writes;
 
 use std::net::TcpListener;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::join_all;
-use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Notify};
 
 use self::clients::ClientRelays;
 use self::members::{Member, MemberSpec};
 use self::network::Network;
 use self::recorder::Recorder;
 use self::traffic::TrafficInterceptor;
-use crate::children::{Child, Children};
+use crate::children::Children;
 
 /// The interval for polling lease expiry, and for retrying a failed accept or bind.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -52,21 +52,13 @@ pub(crate) struct ClusterSpec {
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
+/// The members and the links to them. [`faults::FaultInjector`] breaks them.
 pub(crate) struct LocalCluster {
     pub(crate) members: Vec<Member>,
     pub(crate) network: Network,
     pub(crate) clients: Option<ClientRelays>,
     /// The bearer token that authorizes fault injection.
     pub(crate) token: String,
-    /// The main process of each copy, unless `--faults` runs the copies or there is no command.
-    pub(crate) programs: OnceLock<Vec<Child>>,
-    /// Serializes faults, which could otherwise interfere. For example, a leader change would renew
-    /// a lease that is meant to expire.
-    fault_lock: Mutex<()>,
-    /// Interrupts a fault that is waiting, so that `heal` and `reset` need not wait for it.
-    interrupt: Notify,
-    /// The supervisor's single thread, on which the relays and all faults run.
-    runtime: Handle,
 }
 
 impl LocalCluster {
@@ -90,10 +82,6 @@ impl LocalCluster {
             clients: traffic.map(|traffic| ClientRelays::start(&client_relays, &members, traffic)),
             members,
             token: format!("{:032x}", rand::random::<u128>()),
-            programs: OnceLock::new(),
-            fault_lock: Mutex::new(()),
-            interrupt: Notify::new(),
-            runtime: Handle::current(),
         }))
     }
 

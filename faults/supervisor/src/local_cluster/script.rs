@@ -48,13 +48,24 @@ fn initial_impairment(fault: &Fault) -> Option<Impairment> {
     }
 }
 
-impl LocalCluster {
-    fn script_recorder(&self) -> Option<&Recorder> {
-        Some(&*self.clients.as_ref()?.traffic.recorder).filter(|recorder| recorder.is_scripted)
+/// The record of a run whose test injects the faults.
+#[derive(Clone, Copy)]
+pub(super) struct ScriptRecorder<'a> {
+    cluster: &'a LocalCluster,
+    recorder: &'a Recorder,
+    copy_count: usize,
+}
+
+impl ScriptRecorder<'_> {
+    /// `None` in the demo, and with `--faults`.
+    pub(super) fn of(cluster: &LocalCluster) -> Option<ScriptRecorder<'_>> {
+        let clients = cluster.clients.as_ref()?;
+        let (recorder, copy_count) = (&*clients.traffic.recorder, clients.copy_count);
+        recorder.is_scripted.then_some(ScriptRecorder { cluster, recorder, copy_count })
     }
 
-    pub(super) fn record_scripted_fault(&self, fault: &Fault) -> ScriptedEffect {
-        let Some(recorder) = self.script_recorder() else { return ScriptedEffect::None };
+    pub(super) fn record_fault(&self, fault: &Fault) -> ScriptedEffect {
+        let recorder = self.recorder;
         let effect = ScriptedEffect::of(fault);
         match effect {
             // A frozen member reports its calls as soon as it resumes.
@@ -66,7 +77,7 @@ impl LocalCluster {
                 let name = fault.verb();
                 let (verb, object) = (name.clone(), String::new());
                 recorder.record(EventKind::StepBegan { name, verb, object });
-                let copies = 0..self.clients.as_ref().map_or(0, |clients| clients.copy_count);
+                let copies = 0..self.copy_count;
                 if let Some(impairment) = initial_impairment(fault) {
                     copies.for_each(|copy| recorder.record_moment(Target::Copy(copy), impairment));
                 }
@@ -75,20 +86,20 @@ impl LocalCluster {
         effect
     }
 
-    pub(super) async fn record_scripted_effect(&self, effect: ScriptedEffect, members: &[usize]) {
-        let Some(recorder) = self.script_recorder() else { return };
+    pub(super) async fn record_effect(&self, effect: ScriptedEffect, members: &[usize]) {
+        let recorder = self.recorder;
         match effect {
             ScriptedEffect::Members(impairment) => {
                 for &member in members {
                     recorder
                         .record(EventKind::Impaired { target: Target::Member(member), impairment });
                 }
-                if self.leader_with_quorum(&self.view().await).is_some() {
+                if self.cluster.leader_with_quorum(&self.cluster.view().await).is_some() {
                     recorder.record(EventKind::MajorityServes);
                 }
             }
             ScriptedEffect::Copies { copy, impairment } => {
-                let all = 0..self.clients.as_ref().map_or(0, |clients| clients.copy_count);
+                let all = 0..self.copy_count;
                 for target in
                     all.filter(|index| copy.is_none_or(|it| it == index + 1)).map(Target::Copy)
                 {
@@ -100,35 +111,25 @@ impl LocalCluster {
                     }
                 }
             }
-            ScriptedEffect::Healed if self.is_healthy() => recorder.record(EventKind::Healed),
+            ScriptedEffect::Healed if self.cluster.is_healthy() => {
+                recorder.record(EventKind::Healed)
+            }
             ScriptedEffect::Healed | ScriptedEffect::None => {}
         }
     }
 
-    fn is_healthy(&self) -> bool {
-        let relays = self.clients.iter().flat_map(|clients| clients.relays(None, None));
-        let members = 0..self.members.len();
-        relays.clone().all(|relay| !relay.link().is_isolated)
-            && members
-                .clone()
-                .all(|one| members.clone().all(|other| self.are_connected(one, other)))
-    }
-
     /// The findings since the last reset, once each client has recovered or run out of time.
-    pub(super) async fn scripted_report(&self) -> Result<Report> {
-        let copies = self.clients()?.copy_count;
-        let recorder = self.script_recorder().ok_or_else(|| {
-            rejection_error("with --faults, the findings are reported when the run ends")
-        })?;
-        if !self.is_healthy() {
+    pub(super) async fn report(&self) -> Result<Report> {
+        let recorder = self.recorder;
+        if !self.cluster.is_healthy() {
             return Err(rejection_error("a fault is still active; run `heal` first"));
         }
-        recorder.reach(self.leader().await?.revision().await?).await;
+        recorder.reach(self.cluster.leader().await?.revision().await?).await;
         recorder.await_verdict().await;
         let unix_seconds = recorder.unix_seconds;
         let setup = Setup {
-            copies,
-            members: self.members.len(),
+            copies: self.copy_count,
+            members: self.cluster.members.len(),
             unix_seconds,
             is_scripted: true,
             ..Setup::default()

@@ -7,7 +7,7 @@ use coracle_checks::history::{History, WriteFilter};
 use coracle_checks::record::{EventKind, Impairment, Target};
 use tokio::time::{sleep, timeout};
 
-use super::steps::{EXPECTED_WRITE_TIMEOUT, FaultInjector, Skip, WRITE_TIMEOUT};
+use super::steps::{EXPECTED_WRITE_TIMEOUT, Skip, StepRunner, WRITE_TIMEOUT};
 use crate::local_cluster::recorder::{InterceptedWrite, wait_until};
 
 /// How many more writes without a fencing check `pause-holder` delays after the first pause. Before
@@ -15,7 +15,7 @@ use crate::local_cluster::recorder::{InterceptedWrite, wait_until};
 const MAX_EXTRA_PAUSES: usize = 2;
 const SUCCESSOR_RUN_TIME: Duration = Duration::from_millis(500);
 
-impl FaultInjector<'_> {
+impl StepRunner<'_> {
     /// Delays an unguarded write to a key that several copies read and write without a lock.
     pub(super) async fn delay_shared_write(&self) {
         let Some(key) = self.recorder.with_history(History::shared_key) else { return };

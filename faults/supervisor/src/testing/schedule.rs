@@ -17,9 +17,9 @@ use super::hooks::HookResult;
 use super::options::Options;
 use super::report_files::ReportFiles;
 use super::signals::{Signals, signal_exit_code};
-use super::steps::{FaultInjector, Skip, Step};
+use super::steps::{Skip, Step, StepRunner};
 use super::{print_line, races, verdict_exit_code};
-use crate::local_cluster::LocalCluster;
+use crate::local_cluster::faults::FaultInjector;
 use crate::local_cluster::recorder::{Recorder, wait_until};
 
 /// A program that is still doing new things is starting. The warm-up lasts up to
@@ -40,25 +40,26 @@ const SHOWN_OUTPUT_LINES: usize = 20;
 const REPORTED_OUTPUT_LINES: usize = 200;
 
 struct Schedule<'a> {
-    injector: FaultInjector<'a>,
+    runner: StepRunner<'a>,
     options: &'a Options,
     setup: Setup,
 }
 
 /// Runs the copies through `steps`, and prints and writes the report. Returns the run's exit code.
 pub(super) async fn run(
-    cluster: &LocalCluster,
+    faults: &FaultInjector,
     copies: &ProgramCopies,
     steps: &[Step],
     options: &Options,
     files: &ReportFiles,
     signals: &mut Signals,
 ) -> Result<u8> {
+    let cluster = &*faults.cluster;
     let traffic = &*cluster.clients()?.traffic;
     let recorder: &Recorder = &traffic.recorder;
     let setup = report_setup(options, recorder.unix_seconds);
-    let injector = FaultInjector { cluster, traffic, recorder, copies: &copies.copies };
-    let schedule = Schedule { injector, options, setup };
+    let runner = StepRunner { cluster, faults, traffic, recorder, copies: &copies.copies };
+    let schedule = Schedule { runner, options, setup };
     print_line(&format!(
         "running {} on {} and {}",
         pluralize(steps.len(), "fault", "faults"),
@@ -116,7 +117,7 @@ fn report_setup(options: &Options, unix_seconds: i64) -> Setup {
 impl Schedule<'_> {
     /// Runs the warm-up and all faults. Returns the reason if the program could not be tested.
     async fn run(&self, steps: &[Step]) -> Result<Option<String>> {
-        let FaultInjector { cluster, recorder, .. } = self.injector;
+        let StepRunner { cluster, recorder, .. } = self.runner;
         let mut with_findings = Vec::new();
         let all = async {
             if let Some(problem) = self.warm_up().await? {
@@ -156,7 +157,7 @@ impl Schedule<'_> {
     /// Waits until every copy has connected and warmed up; returns the reason if one fails to.
     /// Injecting faults would prove nothing about a program that already fails without them.
     async fn warm_up(&self) -> Result<Option<String>> {
-        let FaultInjector { copies, traffic, recorder, .. } = self.injector;
+        let StepRunner { copies, traffic, recorder, .. } = self.runner;
         let has_connected = |copy: &ProgramCopy| traffic.call_count(copy.index) > 0;
         let failed = || {
             copies.iter().find_map(|copy| {
@@ -202,7 +203,7 @@ impl Schedule<'_> {
     /// Waits until `--ready` has succeeded for each copy; returns the reason if it does not.
     async fn first_unready(&self) -> Result<Option<String>> {
         let Some(script) = &self.options.hooks.ready else { return Ok(None) };
-        for copy in self.injector.copies {
+        for copy in self.runner.copies {
             let mut last_line = String::new();
             let attempts = async {
                 while let HookResult { failure: Some(status), mut output } =
@@ -226,7 +227,7 @@ impl Schedule<'_> {
     /// Waits until no check is pending, because the next fault could mask a result. Then samples
     /// the connections, and runs `--check`.
     async fn judge(&self) -> Result<()> {
-        let FaultInjector { cluster, recorder, copies, .. } = self.injector;
+        let StepRunner { cluster, recorder, copies, .. } = self.runner;
         recorder.await_verdict().await;
         recorder.record(EventKind::Connections { counts: cluster.clients()?.connection_counts() });
         if let Some(script) = &self.options.hooks.check {
@@ -238,7 +239,7 @@ impl Schedule<'_> {
 
     /// Runs one fault and prints its result. Returns whether it has led to a finding.
     async fn run_step(&self, step: Step) -> Result<bool> {
-        let (recorder, names) = (self.injector.recorder, step.names());
+        let (recorder, names) = (self.runner.recorder, step.names());
         let line = progress_line(
             names.name,
             recorder.micros_since_start(Instant::now().into_std()) / SECOND,
@@ -249,10 +250,10 @@ impl Schedule<'_> {
         _ = write!(io::stdout(), "{before}").and_then(|()| io::stdout().flush());
         let [name, verb, object] = [names.name, names.verb, names.object].map(str::to_owned);
         recorder.record(EventKind::StepBegan { name, verb, object });
-        let exits = || self.injector.copies.iter().map(|copy| copy.exits().len()).sum::<usize>();
+        let exits = || self.runner.copies.iter().map(|copy| copy.exits().len()).sum::<usize>();
         let exits_before = exits();
         let skipped =
-            self.injector.run(step).await.inspect_err(|_| print_line(&format!("{after}failed")))?;
+            self.runner.run(step).await.inspect_err(|_| print_line(&format!("{after}failed")))?;
         if skipped.is_none() {
             sleep(RECOVERY_TIME).await;
         }
@@ -280,13 +281,13 @@ impl Schedule<'_> {
     /// The severity of the worst finding for `fault` so far.
     fn worst_severity(&self, fault: &str) -> Option<&'static str> {
         let report = |history: &History| Report::new(history, &self.setup, None, Vec::new());
-        let findings = self.injector.recorder.with_history(report).findings.into_iter();
+        let findings = self.runner.recorder.with_history(report).findings.into_iter();
         let worst = findings.filter(|it| it.fault == fault).map(|it| it.severity).min()?;
         Some(if worst == Severity::Error { "ERROR" } else { "warning" })
     }
 
     async fn record_leader_changes(&self) {
-        let (FaultInjector { cluster, recorder, .. }, mut known) = (self.injector, None);
+        let (StepRunner { cluster, recorder, .. }, mut known) = (self.runner, None);
         loop {
             let member = cluster.leader_with_quorum(&cluster.view().await);
             if std::mem::replace(&mut known, member) != member {

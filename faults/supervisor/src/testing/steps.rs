@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::copies::ProgramCopy;
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::api::LATENCY_MS;
-use crate::local_cluster::faults::{Fault, FaultRejected, WaitMode};
+use crate::local_cluster::faults::{Fault, FaultInjector, FaultRejected, WaitMode};
 use crate::local_cluster::recorder::{Recorder, wait_until};
 use crate::local_cluster::traffic::{ResponseLoss, TrafficInterceptor};
 
@@ -92,14 +92,15 @@ steps! {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct FaultInjector<'a> {
+pub(super) struct StepRunner<'a> {
     pub(super) cluster: &'a LocalCluster,
+    pub(super) faults: &'a FaultInjector,
     pub(super) traffic: &'a TrafficInterceptor,
     pub(super) recorder: &'a Recorder,
     pub(super) copies: &'a [ProgramCopy],
 }
 
-impl FaultInjector<'_> {
+impl StepRunner<'_> {
     /// Injects and heals a fault. Returns why it was skipped, if it was.
     pub(super) async fn run(&self, step: Step) -> Result<Option<Skip>> {
         use Step::*;
@@ -146,7 +147,7 @@ impl FaultInjector<'_> {
     }
 
     async fn inject(&self, fault: Fault) -> Result<()> {
-        self.cluster.inject(fault, WaitMode::UntilSettled).await.map(drop)
+        self.faults.inject(fault, WaitMode::UntilSettled).await.map(drop)
     }
 
     pub(super) fn record_impairment(

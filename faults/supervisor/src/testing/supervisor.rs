@@ -38,7 +38,7 @@ use super::{
 };
 use crate::children::Children;
 use crate::local_cluster::api::listener_settings;
-use crate::local_cluster::faults::{Fault, WaitMode};
+use crate::local_cluster::faults::{Fault, FaultInjector, WaitMode};
 use crate::local_cluster::members::{MemberSpec, Scheme, name, url};
 use crate::local_cluster::recorder::Recorder;
 use crate::local_cluster::{ClusterSpec, LocalCluster};
@@ -179,7 +179,8 @@ impl TestRun<'_> {
         let listener = self.ports.listen_on_random_port()?;
         let fault_url = url(listener.local_addr()?.port());
         let listeners = vec![(Listener::Tcp(listener), listener_settings())];
-        let _front = Front::start(listeners, 1, &Arc::new(FaultServer(cluster.clone())))?;
+        let faults = FaultInjector::new(cluster.clone());
+        let _front = Front::start(listeners, 1, &Arc::new(FaultServer(faults.clone())))?;
         let report_name =
             if self.options.steps.is_some() { &*self.options.report_name } else { "" };
         let files = ReportFiles::prepare(report_name)?;
@@ -197,7 +198,7 @@ impl TestRun<'_> {
         let code = if let Some(steps) = &self.options.steps {
             let copies = ProgramCopies::new(&self.options, environments, &self.children, recorder);
             let outcome =
-                schedule::run(cluster, &copies, steps, &self.options, &files, signals).await;
+                schedule::run(&faults, &copies, steps, &self.options, &files, signals).await;
             copies.stop().await;
             return outcome;
         } else if self.options.command.is_empty() {
@@ -207,9 +208,9 @@ impl TestRun<'_> {
                 signal = signals.next() => signal_exit_code(signal),
             }
         } else {
-            self.run_command(cluster, &environments, signals).await?
+            self.run_command(&faults, &environments, signals).await?
         };
-        warn_of_hidden_failures(cluster).await;
+        warn_of_hidden_failures(&faults).await;
         Ok(code)
     }
 
@@ -243,7 +244,7 @@ impl TestRun<'_> {
     /// Runs the copies to completion; returns the first non-zero exit code.
     async fn run_command(
         &self,
-        cluster: &LocalCluster,
+        faults: &FaultInjector,
         environments: &[CopyEnvironment],
         signals: &mut Signals,
     ) -> Result<u8> {
@@ -257,7 +258,7 @@ impl TestRun<'_> {
             copies.push(spawned.map_err(|cause| SpawnError::new(&command, cause))?);
         }
         leave_session(self.launcher_group)?;
-        _ = cluster.programs.set(copies.clone());
+        _ = faults.programs.set(copies.clone());
         let ids = Vec::from_iter(copies.iter().map(|copy| copy.id().to_string()));
         fs::write(self.directory.join(STARTED_FILE), ids.join("\n"))?;
         let exits = loop {
@@ -272,15 +273,15 @@ impl TestRun<'_> {
 
 /// Warns of problems that cast doubt on a passing test: a fault that never fired, or a member that
 /// failed.
-async fn warn_of_hidden_failures(cluster: &LocalCluster) {
-    let failures = cluster.members.iter().filter_map(|member| member.check_alive().err());
+async fn warn_of_hidden_failures(faults: &FaultInjector) {
+    let failures = faults.cluster.members.iter().filter_map(|member| member.check_alive().err());
     let mut warnings = Vec::from_iter(failures.map(|failure| failure.to_string()));
-    let status = cluster.inject(Fault::Status {}, WaitMode::UntilInjected).await;
+    let status = faults.inject(Fault::Status {}, WaitMode::UntilInjected).await;
     warnings.extend(status.into_iter().flat_map(|status| status.warnings));
     warnings.iter().for_each(|warning| warn(&format!("coracle test: warning: {warning}")));
 }
 
-struct FaultServer(Arc<LocalCluster>);
+struct FaultServer(Arc<FaultInjector>);
 
 impl Handler for FaultServer {
     fn grpc(

@@ -5,15 +5,20 @@ mod member_faults;
 mod program_faults;
 mod reset;
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
 pub(crate) use self::client_faults::MAX_LEASE_TTL;
 use super::LocalCluster;
-use super::members::MemberStage;
+use super::script::ScriptRecorder;
+use crate::children::Child;
 
 /// How long a fault waits for the previous fault to finish, which may involve waiting for a
 /// 60-second lease to expire.
@@ -169,14 +174,55 @@ impl MemberCondition {
     }
 }
 
-impl LocalCluster {
+/// Injects faults into a cluster, one at a time.
+pub(crate) struct FaultInjector {
+    pub(crate) cluster: Arc<LocalCluster>,
+    /// The main process of each copy, unless `--faults` runs the copies or there is no command.
+    pub(crate) programs: OnceLock<Vec<Child>>,
+    /// Serializes faults, which could otherwise interfere. For example, a leader change would renew
+    /// a lease that is meant to expire.
+    fault_lock: Mutex<()>,
+    /// Interrupts a fault that is waiting, so that `heal` and `reset` need not wait for it.
+    interrupt: Notify,
+    /// The supervisor's single thread, on which the relays and all faults run.
+    runtime: Handle,
+}
+
+impl FaultInjector {
+    /// Must be called on the supervisor's thread.
+    pub(crate) fn new(cluster: Arc<LocalCluster>) -> Arc<FaultInjector> {
+        Arc::new(FaultInjector {
+            cluster,
+            programs: OnceLock::new(),
+            fault_lock: Mutex::new(()),
+            interrupt: Notify::new(),
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Injects `fault` from any thread. It runs as a task, so that a caller that gives up cannot
+    /// leave a restart half done.
+    pub(super) async fn inject_detached(
+        self: Arc<Self>,
+        fault: Fault,
+        wait: WaitMode,
+    ) -> Result<FaultOutcome> {
+        let runtime = self.runtime.clone();
+        let task = runtime.spawn(async move { self.inject(fault, wait).await }.boxed());
+        task.await.unwrap_or_else(|_| Err(anyhow!("the cluster is stopping")))
+    }
+
     /// Injects `fault`, and returns once it has taken effect. Must run on the supervisor's thread.
     pub(crate) async fn inject(&self, fault: Fault, wait: WaitMode) -> Result<FaultOutcome> {
         if fault == (Fault::Status {}) {
             return Ok(self.outcome(self.status().await).await);
         }
         if fault == (Fault::Findings {}) {
-            let report = self.scripted_report().await?;
+            self.cluster.clients()?;
+            let script = ScriptRecorder::of(&self.cluster).ok_or_else(|| {
+                rejection_error("with --faults, the findings are reported when the run ends")
+            })?;
+            let report = script.report().await?;
             let effect = FaultEffect::new(report.terminal(None).trim().to_owned(), []);
             let report = Some(serde_json::to_value(&report)?);
             return Ok(FaultOutcome { report, ..self.outcome(effect).await });
@@ -196,8 +242,8 @@ impl LocalCluster {
         };
         // Discard earlier exits: another program may have killed a member, which must not fail this
         // fault.
-        self.members.iter().for_each(|member| _ = member.take_unexpected_exit());
-        let script = self.record_scripted_fault(&fault);
+        self.cluster.members.iter().for_each(|member| _ = member.take_unexpected_exit());
+        let script = ScriptRecorder::of(&self.cluster).map(|it| (it, it.record_fault(&fault)));
         let effect = match fault {
             Fault::ExpireTokens {} => self.expire_tokens().await?,
             Fault::PauseHolder { copy } => self.run_interruptible(self.pause_holder(copy)).await?,
@@ -213,12 +259,14 @@ impl LocalCluster {
             fault => {
                 let effect = self.inject_member_fault(fault).await?;
                 if wait == WaitMode::UntilSettled {
-                    self.run_interruptible(self.settle()).await?;
+                    self.run_interruptible(self.cluster.settle()).await?;
                 }
                 effect
             }
         };
-        self.record_scripted_effect(script, &effect.targets).await;
+        if let Some((script, scripted)) = script {
+            script.record_effect(scripted, &effect.targets).await;
+        }
         Ok(self.outcome(effect).await)
     }
 
@@ -233,99 +281,35 @@ impl LocalCluster {
     }
 
     async fn status(&self) -> FaultEffect {
-        let leader = self.leader_with_quorum(&self.view().await);
-        let conditions = self.members.iter().map(|member| {
-            format!("{} is {}", member.name, self.condition(member.index, leader).name())
+        let leader = self.cluster.leader_with_quorum(&self.cluster.view().await);
+        let conditions = self.cluster.members.iter().map(|member| {
+            format!("{} is {}", member.name, self.cluster.condition(member.index, leader).name())
         });
-        let armed = self.clients.iter().flat_map(|clients| clients.traffic.armed_losses());
+        let armed = self.cluster.clients.iter().flat_map(|clients| clients.traffic.armed_losses());
         FaultEffect {
             warnings: armed.map(|loss| client_faults::untriggered_loss_warning(&loss)).collect(),
             ..FaultEffect::new(Vec::from_iter(conditions).join(", "), [])
         }
     }
 
-    pub(crate) fn condition(&self, index: usize, leader: Option<usize>) -> MemberCondition {
-        let others = self.members.len() - 1;
-        let cut = (0..=others).filter(|other| self.network.link(index, *other).partition.is_some());
-        match cut.count() {
-            _ if self.members[index].stage() == MemberStage::Down => MemberCondition::Down,
-            _ if self.members[index].is_frozen() => MemberCondition::Frozen,
-            0 => MemberCondition::Running,
-            count if count == others => MemberCondition::Isolated,
-            _ if leader.is_some_and(|it| self.are_connected(index, it)) => MemberCondition::Running,
-            _ => MemberCondition::Partitioned,
-        }
-    }
-
-    /// A member's endpoint for the first copy of the program, or its direct endpoint in the demo.
-    fn endpoint(&self, index: usize) -> String {
-        let relay = self.clients.iter().flat_map(|it| it.relays(Some(0), Some(index))).next();
-        self.members[index]
-            .scheme
-            .url(relay.map_or(self.members[index].client_port, |relay| relay.port))
-    }
-
     async fn outcome(
         &self,
         FaultEffect { message, targets, warnings }: FaultEffect,
     ) -> FaultOutcome {
-        let name = |index: usize| self.members[index].name.clone();
-        let leader = self.leader_with_quorum(&self.view().await);
+        let name = |index: usize| self.cluster.members[index].name.clone();
+        let leader = self.cluster.leader_with_quorum(&self.cluster.view().await);
         let state = |index| MemberState {
             name: name(index),
-            endpoint: self.endpoint(index),
-            state: self.condition(index, leader),
+            endpoint: self.cluster.endpoint(index),
+            state: self.cluster.condition(index, leader),
         };
         FaultOutcome {
             message,
             targets: targets.into_iter().map(name).collect(),
             leader: leader.map(name),
-            members: (0..self.members.len()).map(state).collect(),
+            members: (0..self.cluster.members.len()).map(state).collect(),
             warnings,
             report: None,
         }
-    }
-
-    /// The index of the member that `given` names. `follower` resolves to a member that is not in
-    /// `taken`.
-    async fn resolve_member(&self, given: &str, taken: &[usize]) -> Result<usize> {
-        if matches!(given, "leader" | "follower") {
-            let leader =
-                self.leader().await.map_err(|error| rejection_error(error.to_string()))?.index;
-            let follows = |index: &usize| {
-                *index != leader && !taken.contains(index) && self.are_connected(*index, leader)
-            };
-            return match given {
-                "leader" => Ok(leader),
-                _ => (0..self.members.len()).find(follows).ok_or_else(|| {
-                    rejection_error("no other member follows the leader; name a member instead")
-                }),
-            };
-        }
-        let address = given.rsplit("://").next().unwrap_or(given).trim_end_matches('/');
-        let port = address.strip_prefix("127.0.0.1:").or(address.strip_prefix("localhost:"));
-        let port = port.and_then(|port| port.parse().ok());
-        let found = self.members.iter().find(|member| {
-            let relays = self.clients.iter().flat_map(|it| it.relays(None, Some(member.index)));
-            let mut ports = relays.map(|relay| relay.port).chain([member.client_port]);
-            member.name == given || ports.any(|own| Some(own) == port)
-        });
-        found.map(|member| member.index).ok_or_else(|| {
-            let names = self.names(0..self.members.len());
-            rejection_error(format!(
-                "{given:?} is not a member; use leader, follower, {names} or a member's endpoint"
-            ))
-        })
-    }
-
-    async fn resolve_optional(&self, given: Option<String>) -> Result<Option<usize>> {
-        match given {
-            Some(given) => self.resolve_member(&given, &[]).await.map(Some),
-            None => Ok(None),
-        }
-    }
-
-    fn names(&self, indexes: impl IntoIterator<Item = usize>) -> String {
-        Vec::from_iter(indexes.into_iter().map(|index| &*self.members[index].name)).join(", ")
     }
 }

@@ -3,9 +3,8 @@
 use anyhow::Result;
 use rustix::process::Signal;
 
-use super::{FaultEffect, rejection_error};
+use super::{FaultEffect, FaultInjector, rejection_error};
 use crate::children::{Child, ChildState};
-use crate::local_cluster::LocalCluster;
 
 struct Program<'a> {
     /// The copy's number, from 1.
@@ -22,10 +21,10 @@ impl Drop for Paused<'_> {
     }
 }
 
-impl LocalCluster {
+impl FaultInjector {
     /// Copy `number`, or else the one with the oldest leased key.
     async fn program(&self, number: Option<usize>) -> Result<Program<'_>> {
-        let given = self.copy_index(number)?;
+        let given = self.cluster.copy_index(number)?;
         let programs = self.programs.get().ok_or_else(|| {
             rejection_error(
                 "this fault needs a process of `coracle test -- COMMAND`; send the signal yourself",
@@ -34,8 +33,9 @@ impl LocalCluster {
         let index = match given {
             Some(index) => index,
             None => {
-                let lease = self.oldest_lease(self.leader().await?, "", None).await?;
-                let owner = self.clients()?.traffic.lease_owner(lease);
+                let lease =
+                    self.cluster.oldest_lease(self.cluster.leader().await?, "", None).await?;
+                let owner = self.cluster.clients()?.traffic.lease_owner(lease);
                 owner.ok_or_else(|| rejection_error("no copy has the oldest lease; pass --copy"))?
             }
         };

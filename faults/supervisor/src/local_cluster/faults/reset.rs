@@ -8,8 +8,7 @@ use coracle_api::etcdserverpb::{self as pb, AlarmMember, AlarmType};
 use coracle_core::error::Error;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{FaultEffect, MemberCondition};
-use crate::local_cluster::LocalCluster;
+use super::{FaultEffect, FaultInjector, MemberCondition};
 use crate::local_cluster::clients::{ClientLink, disconnect};
 use crate::local_cluster::members::Member;
 
@@ -17,26 +16,26 @@ const MAX_CONCURRENT_REVOCATIONS: usize = 128;
 /// A reset compacts and defragments once the database uses 1/`QUOTA_DIVISOR` of the quota.
 const QUOTA_DIVISOR: i64 = 4;
 
-impl LocalCluster {
+impl FaultInjector {
     pub(super) async fn reset(&self) -> Result<FaultEffect> {
-        let clients = self.clients()?;
+        let clients = self.cluster.clients()?;
         // Traffic that a fault has held back belongs to the previous test, and must not reach the
         // next one.
-        let leader = self.leader_with_quorum(&self.view().await);
+        let leader = self.cluster.leader_with_quorum(&self.cluster.view().await);
         let faulty = clients.relays(None, None).filter(|relay| {
             leader.is_none()
                 || relay.link() != ClientLink::default()
-                || self.condition(relay.member, leader) != MemberCondition::Running
+                || self.cluster.condition(relay.member, leader) != MemberCondition::Running
         });
         disconnect(faulty).await;
-        self.network.discard_buffered().await;
+        self.cluster.network.discard_buffered().await;
         let FaultEffect { warnings, .. } = self.heal(None).await?;
-        self.settle().await?;
-        let leader = self.leader().await.map_err(|_| {
+        self.cluster.settle().await?;
+        let leader = self.cluster.leader().await.map_err(|_| {
             anyhow!("a membership change has left the cluster without a quorum; start another one")
         })?;
         self.clear_store(leader).await.context("cannot empty the store")?;
-        self.catch_up(leader.index).await?;
+        self.cluster.catch_up(leader.index).await?;
         clients.traffic.reset(leader.revision().await?);
         let message = "healed everything and emptied the store".to_owned();
         Ok(FaultEffect { warnings, ..FaultEffect::new(message, []) })
@@ -56,7 +55,7 @@ impl LocalCluster {
                 Err(Error::LeaseNotFound) => Ok(()),
                 revoked => revoked,
             };
-        let revocations = stream::iter(self.leases_of(None).await?).map(revoke);
+        let revocations = stream::iter(self.cluster.leases_of(None).await?).map(revoke);
         revocations.buffer_unordered(MAX_CONCURRENT_REVOCATIONS).try_collect::<()>().await?;
         let all =
             pb::DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
@@ -72,8 +71,8 @@ impl LocalCluster {
                 Ok(()) | Err(Error::Compacted) => {}
                 Err(error) => return Err(error.into()),
             }
-            self.catch_up(leader.index).await?;
-            for member in &self.members {
+            self.cluster.catch_up(leader.index).await?;
+            for member in &self.cluster.members {
                 member.call::<()>("Defragment", &()).await?;
             }
         }
@@ -83,7 +82,7 @@ impl LocalCluster {
     /// Removes the members that a test has added. Fails if the test has removed an original member.
     async fn restore_membership(&self, leader: &Member) -> Result<()> {
         let mut own = Vec::new();
-        for (member, status) in self.members.iter().zip(self.view().await.0) {
+        for (member, status) in self.cluster.members.iter().zip(self.cluster.view().await.0) {
             let removed = || format!("{} was removed; start another cluster", member.name);
             own.push(status.with_context(removed)?.id);
         }
