@@ -65,32 +65,9 @@ pub struct Query<'a>(pub &'a str);
 impl<'a> Query<'a> {
     /// All values of the parameter `name`. A parameter without a value yields an empty string.
     pub fn all(&self, name: &str) -> impl Iterator<Item = Cow<'a, str>> {
-        self.0.split('&').filter_map(move |pair| {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if percent_decode(key)? == name { percent_decode(value) } else { None }
-        })
+        let parameters = form_urlencoded::parse(self.0.as_bytes());
+        parameters.filter(move |(key, _)| key == name).map(|(_, value)| value)
     }
-}
-
-/// Percent-decodes a query string component; `None` if a `%` is not followed by two hexadecimal
-/// digits.
-fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
-    if !text.contains(['%', '+']) {
-        return Some(Cow::Borrowed(text));
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                u8::try_from(16 * digit()? + digit()?).ok()?
-            }
-            byte => byte,
-        });
-    }
-    Some(Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 #[cfg(test)]
@@ -136,9 +113,10 @@ mod tests {
         let query = Query("exclude=linearizable%5Fread&ex%63lude=a+b&exclude=%c3%BC");
         let values: Vec<_> = query.all("exclude").collect();
         assert_eq!(values, ["linearizable_read", "a b", "ü"]);
-        // As in Go, parameters that cannot be decoded are ignored.
-        for broken in ["a=%", "a=%5", "a=%5g", "a%=1", "a=%+1"] {
-            assert_eq!(Query(broken).all("a").next(), None, "{broken}");
+        // A `%` that begins no escape stays in the text.
+        for (query, value) in [("a=%", "%"), ("a=%5", "%5"), ("a=%5g", "%5g"), ("a=%+1", "% 1")] {
+            assert_eq!(Query(query).all("a").collect::<Vec<_>>(), [value], "{query}");
         }
+        assert_eq!(Query("a%=1").all("a").next(), None);
     }
 }

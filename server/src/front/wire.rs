@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use coracle_core::error::Code;
 use coracle_http2::{HeaderBlock, Reason};
 use futures_util::StreamExt;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use prost::Message;
 
 use super::call::Status;
@@ -228,14 +229,8 @@ pub(super) fn with_status(block: HeaderBlock, status: &Status) -> HeaderBlock {
 
 /// `grpc-message` is printable ASCII: other bytes and `%` are percent-encoded.
 fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' '..=b'~' if byte != b'%' => encoded.push(char::from(byte)),
-            _ => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 #[cfg(test)]
