@@ -1,29 +1,4 @@
-//! Tolerant parsing of text files and lists, including byte-order marks and UTF-16, as Windows
-//! editors write them.
-
-use std::borrow::Cow;
-
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
-const UTF16_LE_BOM: [u8; 2] = [0xff, 0xfe];
-const UTF16_BE_BOM: [u8; 2] = [0xfe, 0xff];
-
-/// Whether `bytes` start with a UTF-16 byte-order mark.
-pub fn is_utf16(bytes: &[u8]) -> bool {
-    bytes.starts_with(&UTF16_LE_BOM) || bytes.starts_with(&UTF16_BE_BOM)
-}
-
-/// The text in `bytes` as UTF-8 without a byte-order mark. Bytes without a mark are returned
-/// unchanged.
-pub fn decode(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let read: fn([u8; 2]) -> u16 = match bytes.first_chunk() {
-        Some(&UTF16_LE_BOM) => u16::from_le_bytes,
-        Some(&UTF16_BE_BOM) => u16::from_be_bytes,
-        _ => return Cow::Borrowed(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)),
-    };
-    let (units, _) = bytes[2..].as_chunks();
-    let units: Vec<u16> = units.iter().copied().map(read).collect();
-    Cow::Owned(String::from_utf16_lossy(&units).into_bytes())
-}
+//! Tolerant parsing of lists, as people write them in flags and environment files.
 
 /// Strips surrounding whitespace and one pair of quotes, which environment files and YAML lists may
 /// leave in place.
@@ -54,22 +29,6 @@ pub fn split_addresses(list: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn decode_accepts_utf8_and_utf16() {
-        let units = "a: ä".encode_utf16();
-        let little: Vec<u8> = units.clone().flat_map(u16::to_le_bytes).collect();
-        let big: Vec<u8> = units.flat_map(u16::to_be_bytes).collect();
-        for saved in [
-            "a: ä".as_bytes(),
-            "\u{feff}a: ä".as_bytes(),
-            &[&UTF16_LE_BOM[..], &little].concat(),
-            &[&UTF16_BE_BOM[..], &big].concat(),
-        ] {
-            assert_eq!(decode(saved), "a: ä".as_bytes());
-        }
-        assert_eq!(decode(b"\xff"), &b"\xff"[..]);
-    }
 
     #[test]
     fn list_parsing_accepts_all_separators_and_quotes() {

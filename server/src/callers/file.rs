@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coracle_api::{console, text};
+use coracle_api::console;
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
@@ -117,7 +117,7 @@ fn read(path: &Path) -> FileContent {
     }
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
     // Non-UTF-8 characters are harmless in a comment, and are rejected in a name.
-    Ok(String::from_utf8_lossy(&text::decode(&bytes)).into_owned())
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
 }
 
 fn parse(

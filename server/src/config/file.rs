@@ -4,8 +4,8 @@
 
 use std::{fs, mem};
 
+use coracle_api::go;
 use coracle_api::go::format_io_error;
-use coracle_api::{go, text};
 use serde::Deserialize;
 use yaml_serde::{Deserializer, Number};
 
@@ -23,11 +23,11 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     let content = fs::read(path).map_err(|error| {
         ConfigError::Verify(format!("open {path}: {}", format_io_error(&error)))
     })?;
-    let yaml = text::decode(&content);
-    let yaml = std::str::from_utf8(&yaml).map_err(|error| {
-        ConfigError::Verify(format!("{path} must be saved in UTF-8 or UTF-16 ({error})"))
-    })?;
-    let mut documents = Deserializer::from_str(yaml).map(Yaml::deserialize);
+    let (yaml, _, is_malformed) = encoding_rs::UTF_8.decode(&content);
+    if is_malformed {
+        return Err(ConfigError::Verify(format!("{path} must be saved in UTF-8 or UTF-16")));
+    }
+    let mut documents = Deserializer::from_str(&yaml).map(Yaml::deserialize);
     let parsed = documents
         .next()
         .unwrap_or(Ok(Yaml::Null))
@@ -50,7 +50,7 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
         }
     }
     match parsed {
-        Yaml::Mapping(entries) => read_group(&mut values, entries, "", yaml),
+        Yaml::Mapping(entries) => read_group(&mut values, entries, "", &yaml),
         Yaml::Null => Ok(()),
         _ => Err("expected flag names with values".to_owned()),
     }

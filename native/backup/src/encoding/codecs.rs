@@ -96,8 +96,8 @@ impl PrivateKeys {
     pub(super) fn read(path: &Path) -> Result<PrivateKeys> {
         let mut bytes = Vec::new();
         File::open(path)?.take(IDENTITY_BYTES_MAX).read_to_end(&mut bytes)?;
-        let text = coracle_api::text::decode(&bytes);
-        let file = IdentityFile::from_buffer(text.trim_ascii())
+        let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+        let file = IdentityFile::from_buffer(text.trim_ascii().as_bytes())
             .map_err(|error| anyhow!("{error}; specify the file written by `age-keygen -o`"))?;
         let mut public = Vec::new();
         ensure!(file.write_recipients_file(&mut public).is_ok(), "it contains no private key");

@@ -35,7 +35,7 @@ fn resolve_keys(word: &str) -> Result<Vec<String>> {
     let mut bytes = Vec::new();
     let read = |file: File| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes);
     File::open(word).and_then(read).with_context(|| format!("cannot read {word}"))?;
-    Ok(split_words(&String::from_utf8_lossy(&text::decode(&bytes))).map(str::to_owned).collect())
+    Ok(split_words(&encoding_rs::UTF_8.decode(&bytes).0).map(str::to_owned).collect())
 }
 
 /// Splits `lines` into words. As in age's files, only a whole line can be a comment. A `#` within a

@@ -3,7 +3,6 @@
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
-use coracle_api::text;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
@@ -22,8 +21,7 @@ pub struct Block {
 
 /// The complete blocks of `file`.
 pub fn blocks(file: &[u8]) -> Vec<Block> {
-    let file = text::decode(file);
-    let file = String::from_utf8_lossy(&file);
+    let (file, ..) = encoding_rs::UTF_8.decode(file);
     let markers = file.match_indices("-----BEGIN ");
     let begins = markers.filter(|(at, _)| {
         file[..*at].rsplit(['\n', '\r']).next().is_some_and(|line| line.trim().is_empty())

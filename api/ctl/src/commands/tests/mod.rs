@@ -172,15 +172,24 @@ fn ctl_07_a_transaction_is_read_from_standard_input() {
 }
 
 #[test]
-fn ctl_02_a_transaction_may_use_any_encoding_and_line_ending() {
-    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+fn ctl_02_a_transaction_in_utf_16_is_rejected_with_the_cause() {
+    for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
+        let units = "\u{feff}\r\nput a b\r\n\r\nget a".encode_utf16();
+        let result = run_txn(&Vec::from_iter(units.flat_map(bytes_of)));
+        assert_eq!(result.stderr, "Error: the input is in UTF-16; save it in UTF-8\n");
+        assert!(result.code != 0 && result.log.is_empty(), "{result:?}");
+    }
+}
+
+#[test]
+fn ctl_02_a_transaction_may_have_a_byte_order_mark_and_any_line_ending() {
     let expected = run_txn(b"\nput a b\n\nget a\n\n");
     assert_eq!(expected.code, 0);
     for input in [
         &b"\nput a b\n\nget a"[..],
         b"\r\nput a b\r\n\r\nget a\r\n",
         b"\xef\xbb\xbf\nput a b\n\nget a\n",
-        &utf16("\u{feff}\r\nput a b\r\n\r\nget a"),
+        b"\xef\xbb\xbf\r\nput a b\r\n\r\nget a",
     ] {
         assert_eq!(run_txn(input).log, expected.log, "{input:?}");
     }

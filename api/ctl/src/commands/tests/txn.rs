@@ -22,9 +22,7 @@ fn ctl_07_unexpected_input_is_rejected_with_its_line_number() {
         ("c(\"a\") = \"0\"\n\n\nput a 1\n\n\nput a 2\n", 7, "text follows the end"),
         ("\n\n\n# the next one\nput a 1", 5, "text follows the end"),
     ] {
-        let utf16 = format!("\u{feff}{input}");
-        let utf16 = Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes));
-        for result in [run_txn(input.as_bytes()), run_txn(&utf16)] {
+        for result in [input, &format!("\u{feff}{input}")].map(|it| run_txn(it.as_bytes())) {
             let line = input.split('\n').nth(number - 1).unwrap().trim().replace('\r', "\\r");
             assert!(
                 result.stderr.starts_with(&format!("Error: line {number}: {reason}")),

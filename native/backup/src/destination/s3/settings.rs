@@ -152,7 +152,7 @@ impl Settings {
     /// Trusts the CAs in `AWS_CA_BUNDLE`, falling back to the system's and then to Mozilla's.
     fn tls_options(&self) -> Result<ClientOptions> {
         let ca_bundle = match &self.ca_bundle {
-            Some(pem) => Certificate::from_pem_bundle(&coracle_api::text::decode(pem))
+            Some(pem) => Certificate::from_pem_bundle(encoding_rs::UTF_8.decode(pem).0.as_bytes())
                 .ok()
                 .filter(|all| !all.is_empty())
                 .with_context(|| format!("{CA_BUNDLE_VAR} must be a file of PEM certificates"))?,
@@ -219,7 +219,7 @@ fn profile(values: &SettingMap, has_identity: bool) -> Result<SettingMap> {
 /// ones.
 fn read_section(bytes: &[u8], wanted: &str, profile: &mut Option<SettingMap>) {
     let mut is_chosen = false;
-    for line in String::from_utf8_lossy(&coracle_api::text::decode(bytes)).lines() {
+    for line in encoding_rs::UTF_8.decode(bytes).0.lines() {
         if let Some((section, _)) = line.trim().strip_prefix('[').and_then(|it| it.split_once(']'))
         {
             is_chosen = section.trim_start_matches("profile ").trim() == wanted;

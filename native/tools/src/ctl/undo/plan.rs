@@ -8,7 +8,8 @@
 //! end
 //! ```
 //!
-//! The operator may delete a key's line, add comments after `#`, and save the file as UTF-16.
+//! The operator may delete a key's line, and add comments after `#`. Steps are read again by their
+//! offsets, so the file must stay in UTF-8.
 //! Checksums detect any other change, including a line from another plan. `protected` is the lease
 //! that held the key, or `lock`; format 2 had no such lines. In format 1, the first line was
 //! followed by binary records, each with a length and a checksum: a response header, the steps, and
@@ -27,7 +28,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_api::etcdserverpb::ResponseHeader;
 use coracle_api::go::{quote, scan_quoted};
-use coracle_api::text;
 use coracle_api::undo::{Protection, Step};
 use crc32c::crc32c_append;
 use prost::Message;
@@ -134,7 +134,7 @@ impl PlanWriter {
     /// count.
     pub(super) fn keep_commented_out_steps(&mut self) -> Result<usize> {
         let former = fs::read(&self.path)?;
-        let former = String::from_utf8_lossy(&text::decode(&former)).into_owned();
+        let (former, ..) = encoding_rs::UTF_8.decode(&former);
         let is_commented_out =
             |line: &&str| line.trim_start().starts_with('#') && line.contains(" sum=");
         let commented_out = Vec::from_iter(former.lines().filter(is_commented_out));
@@ -208,13 +208,9 @@ fn open_file(path: &Path) -> Result<OpenedPlan> {
     let shown = path.display();
     let missing = || format!("cannot open the plan {shown}, which `undo KEY --time=…` saves");
     let mut file = BufReader::new(File::open(path).with_context(missing)?);
-    if text::is_utf16(file.fill_buf().with_context(missing)?) {
-        // Steps are read again by their offsets, so the converted text needs a file.
-        let mut converted = tempfile::tempfile()?;
-        converted.write_all(&text::decode(&fs::read(path)?))?;
-        converted.rewind()?;
-        file = BufReader::new(converted);
-    }
+    let is_utf16 =
+        matches!(file.fill_buf().with_context(missing)?, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    ensure!(!is_utf16, "{shown} is in UTF-16; save it in UTF-8");
     let mut line = 0;
     let first = next_line(&mut (&mut file).take(LEADING_COMMENT_BYTES_MAX), &mut line)?;
     match first.as_deref() {
@@ -404,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_accepts_comments_and_utf_16() {
+    fn plan_accepts_comments_and_names_utf_16_as_the_cause() {
         let commented = |text: &str| {
             let text = text.replace('\n', "\t# \"ask\" Jürgen, sum=1\n#\n");
             format!("\u{feff}# \"read\" by Ann\n\n{text}# done")
@@ -412,7 +408,8 @@ mod tests {
         assert_eq!(read_after_edit(commented).unwrap(), sample_steps());
         for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
             let saved = |it: &str| Vec::from_iter(commented(it).encode_utf16().flat_map(bytes_of));
-            assert_eq!(read_after_edit(saved).unwrap(), sample_steps());
+            let error = read_after_edit(saved).unwrap_err().to_string();
+            assert!(error.ends_with("is in UTF-16; save it in UTF-8"), "{error}");
         }
         assert_eq!(
             read_after_edit(|it| it.replace("\nchange", "\n#change")).unwrap(),
