@@ -110,7 +110,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     fs::create_dir_all(&app)?;
     run(bindgen()?.arg(&compiled).arg(&work).args(["glue", "--instances"]))?;
     let sources = paths::root().join("edge/js");
-    stage_scripts(&paths::root(), &work)?;
+    stage_scripts(paths::root(), &work)?;
     fs::rename(work.join("glue_bg.wasm"), work.join(MODULE))?;
     let mut bundle = Command::new(setup::esbuild()?);
     bundle.current_dir(&work).args([SCRIPT, "--bundle", "--format=esm", "--log-level=error"]);

@@ -29,6 +29,7 @@ pub mod findings;
 
 pub mod args;
 mod commands;
+#[cfg(feature = "completion")]
 mod completion;
 mod format;
 mod help;
@@ -36,7 +37,8 @@ mod invocation;
 mod outline;
 
 pub use commands::prefix_range;
-pub use completion::completion_script;
+#[cfg(feature = "completion")]
+pub use completion::{clap_command, completion_script};
 pub use format::draw_table;
 pub use invocation::{Invocation, RELEASE};
 

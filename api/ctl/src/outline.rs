@@ -4,7 +4,7 @@ use crate::args::{self, FlagKind, GLOBAL_FLAGS};
 use crate::commands::ROOT;
 
 /// A serializable description of a command, with its flags and subcommands.
-#[derive(Clone, Debug, Default, serde::Serialize)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Outline {
     pub name: &'static str,
     /// What follows the name in the usage line.
@@ -18,7 +18,7 @@ pub struct Outline {
 }
 
 /// A serializable description of a flag.
-#[derive(Clone, Debug, Default, serde::Serialize)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct FlagOutline {
     pub name: &'static str,
     pub short: Option<char>,

@@ -6,18 +6,11 @@ use coracle_ctl::{FlagOutline, Outline, completion_script, describe_flag};
 use coracle_server::{config, proxy};
 use coracle_supervisor::testing;
 use coracle_tools::tcp_gateway;
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// All programs as JSON.
 pub fn programs_json() -> String {
-    let all = outlines();
-    let programs = all.iter().map(|program| {
-        let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
-        let mut described = json!(program);
-        described["completions"] = scripts.into_iter().collect();
-        described
-    });
-    Value::from_iter(programs).to_string()
+    json!(outlines()).to_string()
 }
 
 /// The shell completion script for `coracle`, if `arguments` are `ctl completion SHELL` or `utl
@@ -102,9 +95,6 @@ fn outlines() -> [Outline; 4] {
     [program, server, coracle_ctl::outline(), coracle_tools::utl::outline()]
 }
 
-/// The shells for which packages contain completions.
-const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
-
 fn command(name: &'static str, short: &'static str) -> Outline {
     Outline { name, short, ..Outline::default() }
 }
@@ -128,7 +118,6 @@ mod tests {
     #[test]
     fn ctl_11_completion_covers_all_subcommands_and_global_flags() {
         let bash = script("ctl completion bash").expect("a script");
-        assert!(bash.ends_with("-F _coracle coracle\n"));
         for (typed, completed) in [
             ("ser", "serve\n"),
             ("ctl member li", "list\n"),
@@ -136,14 +125,21 @@ mod tests {
             ("utl snapshot status --write", "--write-out\n"),
             ("utl --endp", "\n"),
         ] {
-            let last = typed.split(' ').count();
+            let all = Vec::from_iter(["coracle"].into_iter().chain(typed.split(' ')));
+            let (last, [.., previous, current]) = (all.len() - 1, &all[..]) else { panic!() };
             let words = format!("COMP_WORDS=(coracle {typed}); COMP_CWORD={last}");
-            let program = format!("{bash}{words}; _coracle; echo ${{COMPREPLY[*]}}");
-            let output = std::process::Command::new("bash").args(["-c", &program]).output();
+            let call =
+                format!("$(complete -p coracle | grep -o '_[a-z]*') coracle {current} {previous}");
+            let program = format!("{bash}{words}; {call}; echo ${{COMPREPLY[*]}}");
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            std::fs::write(&file, program).expect("writable");
+            let output = std::process::Command::new("bash").arg(file.path()).output();
             assert_eq!(output.expect("bash runs").stdout, completed.as_bytes(), "{typed}");
         }
         let fish = script("utl completion fish").expect("a script");
-        assert!(fish.contains("-n '__fish_seen_subcommand_from ctl' -l endpoints "));
+        assert!(
+            fish.lines().any(|it| it.contains("subcommand ctl") && it.contains("-l endpoints "))
+        );
         for line in ["ctl completion tcsh", "ctl get bash", "serve completion bash"] {
             assert_eq!(script(line), None, "{line}");
         }

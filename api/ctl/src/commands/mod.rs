@@ -13,7 +13,7 @@ mod caller;
 #[cfg(feature = "native")]
 mod check;
 mod compaction;
-#[cfg(feature = "native")]
+#[cfg(feature = "completion")]
 mod completion;
 #[cfg(feature = "native")]
 mod console;
@@ -87,7 +87,7 @@ const SUBCOMMANDS: &[Command] = &[
     #[cfg(feature = "native")]
     caller::COMMAND,
     compaction::COMMAND,
-    #[cfg(feature = "native")]
+    #[cfg(feature = "completion")]
     completion::COMMAND,
     defrag::COMMAND,
     del::COMMAND,

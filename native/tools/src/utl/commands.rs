@@ -5,9 +5,7 @@ use coracle_ctl::{FlagOutline, Invocation, Outline, describe_flag};
 
 use super::backup;
 use super::revision_flags::{BUMP_REVISION, KEEP_REVISIONS, NEW_REVISION};
-use super::{
-    Failure, GLOBAL_FLAGS, completion, hashkv, maintain, restore, status, to_etcd, version,
-};
+use super::{Failure, GLOBAL_FLAGS, hashkv, maintain, restore, status, to_etcd, version};
 use super::{diff, forget_cluster, inspect, received_snapshot, replace_data};
 
 /// A command's function; returns its output.
@@ -55,11 +53,12 @@ pub(super) static ROOT: Command = Command {
     name: "etcdutl",
     subcommands: &[
         BACKUP,
+        #[cfg(feature = "completion")]
         Command {
             name: "completion",
             arguments: "[bash|zsh|fish|powershell]",
             short: "Generate completion script",
-            run: Some(completion::completion),
+            run: Some(super::completion::completion),
             ..COMMAND_DEFAULTS
         },
         Command {

@@ -7,6 +7,7 @@
 
 pub(crate) mod backup;
 mod commands;
+#[cfg(feature = "completion")]
 mod completion;
 mod data_dir;
 mod diff;

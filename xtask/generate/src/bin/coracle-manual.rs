@@ -2,47 +2,20 @@
 //! with the output of `coracle outline`.
 //!
 //! Coracle's programs do not use clap, because they parse flags as Go's libraries do. This program
-//! converts the outline to clap commands, from which `clap_mangen` writes the pages (`man/`). The
-//! outline already contains the completion scripts, which are written to `completions/`.
+//! converts the outline to clap commands, from which `clap_mangen` writes the pages (`man/`) and
+//! `clap_complete` the scripts (`completions/`).
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
 
 use anyhow::{Context, Result};
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, Command};
 use clap_mangen::Man;
+use coracle_ctl::{Outline, clap_command, completion_script};
 use serde::Deserialize;
 
-/// A program in the output of `coracle outline`.
-#[derive(Deserialize)]
-struct Program {
-    #[serde(flatten)]
-    outline: Outline,
-    /// The completion scripts, by shell.
-    completions: BTreeMap<String, String>,
-}
-
-/// A command, with its flags and subcommands.
-#[derive(Deserialize)]
-struct Outline {
-    name: String,
-    usage: String,
-    short: String,
-    long: String,
-    flags: Vec<Flag>,
-    commands: Vec<Outline>,
-}
-
-#[derive(Deserialize)]
-struct Flag {
-    name: String,
-    short: Option<char>,
-    help: String,
-    default: String,
-    takes_value: bool,
-    is_global: bool,
-}
+/// The shells for which packages contain completions.
+const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = env::args_os().skip(1).collect();
@@ -53,47 +26,30 @@ fn main() -> Result<()> {
     write_all(&outline, Path::new(directory))
 }
 
-fn write_all(outline: &str, directory: &Path) -> Result<()> {
-    let programs: Vec<Program> = serde_json::from_str(outline)?;
-    for Program { outline, completions } in programs {
-        let name = outline.name.clone();
-        write_pages(&command(outline), &name, &directory.join("man"))?;
-        write_completions(&completions, &name, &directory.join("completions"))?;
+fn parse(json: &str) -> Result<Vec<Outline>> {
+    // An outline borrows its strings for the life of the program.
+    let json: &'static serde_json::Value = Box::leak(Box::new(serde_json::from_str(json)?));
+    Ok(Vec::deserialize(json)?)
+}
+
+fn write_all(json: &str, directory: &Path) -> Result<()> {
+    for program in parse(json)? {
+        let command = with_arguments(clap_command(&program), &program);
+        write_pages(&command, program.name, &directory.join("man"))?;
+        write_completions(&program, &directory.join("completions"))?;
     }
     Ok(())
 }
 
-/// Converts the outline to a clap command, without the `--version` flag and the `help` subcommand
-/// that clap would add.
-fn command(outline: Outline) -> Command {
-    let mut command = Command::new(outline.name)
-        .version(env!("CARGO_PKG_VERSION"))
-        .about(outline.short)
-        .disable_version_flag(true)
-        .disable_help_subcommand(true);
-    if !outline.long.is_empty() {
-        command = command.long_about(outline.long);
-    }
+/// Adds the positional arguments, as etcd's usage lines show them.
+fn with_arguments(command: Command, outline: &Outline) -> Command {
     if !outline.usage.is_empty() && outline.commands.is_empty() {
-        // Show the positional arguments as etcd's usage line does.
-        let usage = outline.usage.trim_start_matches("[options]").trim_start().to_owned();
-        command = command.arg(Arg::new("arguments").value_name(usage).num_args(0..));
+        let usage = outline.usage.trim_start_matches("[options]").trim_start();
+        return command.arg(Arg::new("arguments").value_name(usage).num_args(0..));
     }
-    let flags = outline.flags.into_iter().filter(|flag| flag.name != "help");
-    command = command.args(flags.map(argument));
-    command.subcommands(outline.commands.into_iter().map(self::command))
-}
-
-fn argument(flag: Flag) -> Arg {
-    let action = if flag.takes_value { ArgAction::Append } else { ArgAction::SetTrue };
-    let mut argument = Arg::new(flag.name.clone()).long(flag.name).help(flag.help).action(action);
-    if let Some(short) = flag.short {
-        argument = argument.short(short);
-    }
-    if flag.takes_value && !flag.default.is_empty() {
-        argument = argument.default_value(flag.default);
-    }
-    argument.global(flag.is_global)
+    outline.commands.iter().fold(command, |command, outline| {
+        command.mut_subcommand(outline.name, |it| with_arguments(it, outline))
+    })
 }
 
 /// Writes a man page for the command and for each subcommand, such as `coracle-ctl-get.1`.
@@ -108,13 +64,11 @@ fn write_pages(command: &Command, name: &str, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn write_completions(
-    scripts: &BTreeMap<String, String>,
-    name: &str,
-    directory: &Path,
-) -> Result<()> {
+fn write_completions(program: &Outline, directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)?;
-    for (shell, script) in scripts {
+    let name = program.name;
+    for shell in SHELLS {
+        let script = completion_script(program, shell).context(shell)?;
         // zsh finds the file by this name.
         let file = if shell == "zsh" { format!("_{name}") } else { format!("{name}.{shell}") };
         fs::write(directory.join(file), script)?;
@@ -129,10 +83,9 @@ mod tests {
     /// Names must be unique, and each default must be a valid value of its flag.
     #[test]
     fn the_outline_is_valid_for_clap() {
-        let programs: Vec<Program> =
-            serde_json::from_str(&coracle_cli::commands::outline::programs_json()).unwrap();
+        let programs = parse(&coracle_cli::commands::outline::programs_json()).unwrap();
         assert_eq!(programs.len(), 4);
-        programs.into_iter().for_each(|program| command(program.outline).debug_assert());
+        programs.iter().for_each(|it| with_arguments(clap_command(it), it).debug_assert());
     }
 
     #[test]
