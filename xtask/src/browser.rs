@@ -5,17 +5,17 @@
 //! environment variables.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
 
+use crate::file_server::FileServer;
 use crate::run::{cargo, run};
 use crate::runner::{Format, Load, Test};
 use crate::setup::Browser;
 use crate::wasm::Build;
-use crate::{build, file_server, paths, setup};
+use crate::{build, paths, setup};
 
 /// The native test that saves an experiment for the browser to replay, and the file it writes.
 const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
@@ -23,7 +23,7 @@ const EXPERIMENT_FILE: &str = "native-experiment.json";
 
 /// A locally served site and the browser that tests it.
 pub(crate) struct BrowserFixture {
-    address: SocketAddr,
+    server: FileServer,
     dist: PathBuf,
     browser: Browser,
 }
@@ -31,14 +31,14 @@ pub(crate) struct BrowserFixture {
 impl BrowserFixture {
     /// Serves the site in `dist`, and installs a browser if there is none.
     pub(crate) fn prepare(dist: &Path, build: Build) -> Result<BrowserFixture> {
-        let (browser, address) = (setup::browser(build)?, file_server::serve(dist, 0)?);
-        Ok(BrowserFixture { address, dist: dist.to_owned(), browser })
+        let (browser, server) = (setup::browser(build)?, FileServer::start(dist, 0)?);
+        Ok(BrowserFixture { server, dist: dist.to_owned(), browser })
     }
 
     /// Sets the environment variables through which the tests find the site and the browser.
     pub(crate) fn set_environment(&self, command: &mut Command) {
         self.browser.set_environment(command);
-        command.env("CORACLE_URL", format!("http://{}/", self.address));
+        command.env("CORACLE_URL", format!("http://{}/", self.server.address));
         command.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT_FILE));
     }
 

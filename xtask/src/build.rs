@@ -13,6 +13,7 @@ use crate::run::{cargo, run, with_background_job};
 use crate::{lessons, paths};
 
 const BINDGEN: &str = "coracle-bindgen";
+const FILE_SERVER: &str = "coracle-serve";
 
 static SITE_TOOLS_BUILT: AtomicBool = AtomicBool::new(false);
 
@@ -48,7 +49,7 @@ pub(crate) fn simulator() -> Result<PathBuf> {
     binary("coracle-sim", &["--profile=test"])
 }
 
-/// Runs `work` while building the site's two native tools in the background, on otherwise idle CPU
+/// Runs `work` while building the site's native tools in the background, on otherwise idle CPU
 /// time. They are built only once per process: the demo uses them during the server's build, when a
 /// second Cargo command would block on the build lock.
 pub(crate) fn with_site_tools(work: impl FnOnce() -> Result<()>) -> Result<()> {
@@ -56,7 +57,7 @@ pub(crate) fn with_site_tools(work: impl FnOnce() -> Result<()>) -> Result<()> {
         return work();
     }
     let (mut command, _) = command(BINDGEN);
-    command.args(["--bin", lessons::PACKAGE]);
+    command.args(["--bin", lessons::PACKAGE, "--bin", FILE_SERVER]);
     // Exclude the packages that enable the `play` feature, which would make the lesson reader
     // depend on a native build of core.
     for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
@@ -76,6 +77,11 @@ pub(crate) fn bindgen() -> Result<Command> {
 /// The command that parses and validates lessons.
 pub(crate) fn lesson_reader() -> Result<Command> {
     site_tool(lessons::PACKAGE)
+}
+
+/// The command that serves a directory. It is built here unless the site has been.
+pub(crate) fn file_server() -> Result<Command> {
+    site_tool(FILE_SERVER).or_else(|_| Ok(Command::new(binary(FILE_SERVER, &[])?)))
 }
 
 fn site_tool(name: &str) -> Result<Command> {

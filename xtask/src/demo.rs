@@ -5,7 +5,6 @@
 //! serves the site at the same address if the default port was available.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,9 +12,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::file_server::FileServer;
 use crate::run::BackgroundProcess;
 use crate::setup::Prerequisite;
-use crate::{build, file_server, paths, setup, www};
+use crate::{build, paths, setup, www};
 
 /// The site's port, unless it is already in use.
 const SITE_PORT: u16 = 8080;
@@ -59,6 +59,7 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     }
     let binary = server.finish()?;
     println!("    this is a debug build of the server; `cargo build --release` makes the fast one");
+    // This stops the file server, whose port the demo takes.
     let page = site.map(|site| site.directory);
 
     println!("\n==> Starting three members\n");
@@ -110,24 +111,24 @@ fn private_copy(binary: &Path) -> Result<PathBuf> {
     Ok(copy)
 }
 
-/// The laboratory's site, served by this process.
+/// The laboratory's site, while the rest builds.
 struct Site {
     directory: PathBuf,
-    address: SocketAddr,
+    server: FileServer,
 }
 
 impl Site {
     fn print_address(&self) {
-        let address = self.address;
+        let address = self.server.address;
         println!("\nThe laboratory, with its own cluster in a browser tab: http://{address}/");
     }
 }
 
 fn serve_laboratory(compiled: &Path) -> Result<Site> {
     let directory = www::publish_laboratory(compiled)?;
-    let address =
-        file_server::serve(&directory, SITE_PORT).or_else(|_| file_server::serve(&directory, 0))?;
-    let site = Site { directory, address };
+    let server =
+        FileServer::start(&directory, SITE_PORT).or_else(|_| FileServer::start(&directory, 0))?;
+    let site = Site { directory, server };
     site.print_address();
     Ok(site)
 }

@@ -22,7 +22,7 @@ use crate::build::bindgen;
 use crate::files::{copy_all, files_below, remove_dir, write};
 use crate::run::{capture, run};
 use crate::wasm::Build;
-use crate::{health, paths, setup, wasm};
+use crate::{paths, setup, wasm};
 
 const PACKAGE: &str = "coracle-edge";
 /// The files of `edge/js` that are deployed.
@@ -243,7 +243,7 @@ impl Server {
             .process_group(0);
         let mut server = Server(command.spawn().context("workerd does not start")?);
         let start = Instant::now();
-        while !health::is_healthy(address) {
+        while !is_healthy(address)? {
             if let Some(status) = server.0.try_wait()? {
                 bail!("workerd has exited: {status}");
             }
@@ -252,6 +252,13 @@ impl Server {
         }
         Ok(server)
     }
+}
+
+fn is_healthy(address: SocketAddr) -> Result<bool> {
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--max-time", "2", "--noproxy", "*"]);
+    let response = curl.arg(format!("http://{address}/health")).output();
+    Ok(response.context("cannot run curl; install it")?.status.success())
 }
 
 fn print_next_steps(url: &str, secret: &str) {

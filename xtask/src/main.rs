@@ -31,7 +31,6 @@ mod exercises;
 mod file_server;
 mod files;
 mod fuzz;
-mod health;
 mod install;
 mod lessons;
 mod library;

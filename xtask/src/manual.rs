@@ -4,16 +4,17 @@
 //! Only the site's ZIP contains the manual. It stays out of `www/dist`, which the binary embeds and
 //! browsers store for offline use.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 
+use crate::file_server::FileServer;
 use crate::files::remove_dir;
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{file_server, paths, setup};
+use crate::{paths, setup};
 
 /// The manual's directory in the site, and in `target`.
 const DIRECTORY: &str = "manual";
@@ -38,10 +39,7 @@ pub(crate) fn manual(options: &Options) -> Result<()> {
         test_search(&manual)?;
     }
     if let Some(port) = options.serve {
-        println!("\nhttp://{}/ until Ctrl-C", file_server::serve(&manual, port)?);
-        loop {
-            thread::park();
-        }
+        FileServer::start(&manual, port)?.run()?;
     }
     Ok(())
 }
@@ -59,8 +57,8 @@ fn test_search(manual: &Path) -> Result<()> {
     let mut node = Command::new("node");
     setup::browser(Build::Quick)?.set_environment(&mut node);
     // Serving the parent directory also tests that the manual works under a sub-path.
-    let address = file_server::serve(manual.parent().unwrap_or(manual), 0)?;
-    node.env("CORACLE_URL", format!("http://{address}/{DIRECTORY}/"));
+    let server = FileServer::start(manual.parent().unwrap_or(manual), 0)?;
+    node.env("CORACLE_URL", format!("http://{}/{DIRECTORY}/", server.address));
     run(node.arg(paths::root().join("xtask/manual/search.mjs")))
 }
 

@@ -13,10 +13,11 @@ use anyhow::{Context, Result, ensure};
 
 use crate::browser::BrowserFixture;
 use crate::build::bindgen;
+use crate::file_server::FileServer;
 use crate::files::{copy_all, files_below, remove_dir};
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{exercises, file_server, lessons, offline, paths, setup, styles, vendor, wasm};
+use crate::{exercises, lessons, offline, paths, setup, styles, vendor, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
@@ -111,11 +112,7 @@ pub(crate) fn www(options: &Options) -> Result<()> {
         BrowserFixture::prepare(&dist, mode)?.record_animation()?;
     }
     if let Some(port) = options.serve {
-        let address = file_server::serve(&dist, port)?;
-        println!("\nhttp://{address}/ until Ctrl-C");
-        loop {
-            thread::park();
-        }
+        FileServer::start(&dist, port)?.run()?;
     }
     Ok(())
 }
