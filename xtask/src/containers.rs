@@ -1,6 +1,7 @@
 //! Packs the container image and the Helm chart for `cargo xtask dist`, with only `tar` and `gzip`.
 //!
 //! The image is an archive in the OCI image layout, with the directory `root` as its only layer.
+//! Listing its metadata is all the work, so neither a container engine nor `oci-spec` is needed.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,8 @@
 //! Builds the Python wheel `pytest-coracle`: the binary and the plugin in `clients/python`.
 //!
 //! The files are laid out here, and PyPA's `wheel pack` adds their checksums and archives them.
+//!
+//! No build backend is needed, because the binary is already built.
 
 use std::env::consts::ARCH;
 use std::fs;

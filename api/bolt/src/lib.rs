@@ -26,6 +26,8 @@
 //!
 //! The crate does not write into existing files, does not support nested buckets (etcd has none)
 //! and does not read freelists, whose content follows from the trees.
+//!
+//! A database library would need a file, which WebAssembly lacks, and would trust its pages.
 
 #![forbid(unsafe_code)]
 

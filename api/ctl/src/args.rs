@@ -10,6 +10,9 @@
 //! Global flags that the command line does not set are read from the environment
 //! (`ETCDCTL_WRITE_OUT` for `--write-out`). If both are set, the flag wins; etcdctl 3.5 fails
 //! instead. As in etcdctl, a variable whose value does not parse is ignored.
+//!
+//! `clap` has other syntax and messages, and would add to the download of the browser, where `ctl`
+//! also runs.
 
 use std::time::Duration;
 

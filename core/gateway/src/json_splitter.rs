@@ -1,4 +1,6 @@
 //! Incrementally splits a streamed body into its JSON values.
+//!
+//! `serde_json` cannot resume a value of which only a part has arrived.
 
 use bytes::{Buf, Bytes, BytesMut};
 

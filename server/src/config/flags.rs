@@ -2,6 +2,8 @@
 //!
 //! The flag `--a-b` can also be set as the environment variable `ETCD_A_B` and as the key `a-b` of
 //! the configuration file.
+//!
+//! `clap` is not used: scripts depend on the syntax, messages and exit codes of Go's `flag`.
 
 use std::fmt::Write;
 use std::time::Duration;

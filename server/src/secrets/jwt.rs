@@ -4,6 +4,8 @@
 //! Key-value requests reject a token of an earlier revision, and the client logs in again. Other
 //! programs that have the key may also sign tokens. As in etcd, a token without `exp` does not
 //! expire.
+//!
+//! The crate `jsonwebtoken` is not used, because it lacks ES512, which etcd accepts.
 
 mod keys;
 

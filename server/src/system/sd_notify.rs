@@ -1,4 +1,6 @@
 //! Tells systemd that the server is ready (sd_notify(3)).
+//!
+//! The crate `sd-notify` offers no send timeout, and a full socket must not hold up a member.
 
 use std::ffi::OsStr;
 use std::io;

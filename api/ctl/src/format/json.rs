@@ -5,6 +5,8 @@
 //! enums are numbers, bytes are base64, and `<`, `>`, `&` in strings are escaped.
 //!
 //! `--hex` changes only the JSON of the `member` commands: IDs become hexadecimal strings.
+//!
+//! `serde_json` escapes and omits differently, and scripts compare these bytes with etcdctl's.
 
 use std::io::Write;
 

@@ -1,4 +1,6 @@
 //! Renders the body of `/metrics` in the Prometheus text exposition format.
+//!
+//! Dashboards need etcd's exact names. `prometheus-client` writes OpenMetrics, which adds suffixes.
 
 use std::fmt::{Display, Write};
 

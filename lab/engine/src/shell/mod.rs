@@ -10,6 +10,8 @@
 //! | `expand` | variables and `$(…)` in a command |
 //! | `words`, `put`, `purpose` | flags and arguments, and what a command does |
 //! | `errors` | the error messages for unsupported shell features |
+//!
+//! `shlex` only splits words: it knows no operators or variables, and cannot explain an error.
 
 mod arguments;
 mod errors;

@@ -1,4 +1,6 @@
 //! Writes CSV, escaped so that a spreadsheet never evaluates a cell as a formula.
+//!
+//! The crate `csv` would replace only the quoting, and not that guard.
 
 /// The characters that start a formula, including their full-width forms.
 const FORMULA_PREFIXES: &str = "=+-@＝＋－＠";

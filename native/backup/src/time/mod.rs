@@ -2,6 +2,9 @@
 //!
 //! Operators paste times from many programs. Any unambiguous format is accepted; otherwise the
 //! error says how to write the intended time.
+//!
+//! `jiff` provides the calendar and the zones. Parsers of free-form dates guess at `01/02/2027`,
+//! and a restore must not guess.
 
 mod age;
 mod fields;

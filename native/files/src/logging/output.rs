@@ -1,4 +1,6 @@
 //! Destinations of the log: standard streams, files with rotation, the journal.
+//!
+//! Rotation follows etcd's options and file names, which libraries such as `file-rotate` do not.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -5,6 +5,9 @@
 //! machines with name services other than the hosts file and DNS.
 //!
 //! Nothing is cached, because a pod's name gets a new address with each restart.
+//!
+//! Libraries parse the messages and `resolv.conf`. A whole resolver, `hickory-resolver`, would add
+//! 41 crates and follow other rules.
 
 mod query;
 mod settings;

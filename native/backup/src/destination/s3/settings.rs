@@ -1,4 +1,7 @@
 //! Resolves the endpoint, credentials and CA certificates for S3.
+//!
+//! `object_store` reads no AWS profiles, and `aws-config` would bring the SDK's runtime for these
+//! few keys. SSO and `role_arn` are rejected.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
