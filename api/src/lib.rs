@@ -1,5 +1,7 @@
 //! The messages, errors, text formats and locks that the store, its hosts and its clients share.
 //!
+//! Beside it, `ctl` has the commands of `coracle ctl`, and `bolt` has etcd's database file.
+//!
 //! This crate uses no other crate of Coracle, so clients and the network code compile without Raft.
 //!
 //! `cargo xtask codegen` generates the modules whose names end in `pb` from the `proto` directory.

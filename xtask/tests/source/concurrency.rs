@@ -1,4 +1,5 @@
-//! Checks that `clients/rust/concurrency-lint` mirrors `clients/rust/concurrency`, which is linted through it.
+//! Checks that `clients/rust/concurrency-lint` mirrors `clients/rust/concurrency`, which is linted
+//! through it.
 
 use std::collections::BTreeSet;
 

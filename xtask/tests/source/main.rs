@@ -9,6 +9,7 @@ mod doctests;
 mod errors_page;
 mod finding_kinds;
 mod flags_page;
+mod imports;
 mod layers;
 mod licenses;
 mod text;
