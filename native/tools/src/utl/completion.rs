@@ -41,8 +41,8 @@ mod tests {
     #[test]
     fn ctl_11_bash_completes() {
         let mut program = script("bash").expect("a script");
-        program += "COMP_WORDS=(etcdutl snapshot res); COMP_CWORD=2; _etcdutl etcdutl res snapshot; \
-             echo \"${COMPREPLY[@]}\"";
+        program += "COMP_WORDS=(etcdutl snapshot res); COMP_CWORD=2\n";
+        program += "_etcdutl etcdutl res snapshot; echo \"${COMPREPLY[@]}\"";
         let output = std::process::Command::new("bash").args(["-c", &program]).output();
         assert_eq!(output.expect("bash runs").stdout, b"restore\n");
     }

@@ -31,8 +31,8 @@ fn etcd_client_crate_works_with_coracle() -> Result<()> {
     run(&mut command, &cluster)
 }
 
-/// Runs the tests of the `concurrency` crate (`clients/rust/concurrency/tests/recipes.rs`), in which
-/// etcdctl and `coracle ctl` compete for the same locks and elections.
+/// Runs the tests of the `concurrency` crate (`clients/rust/concurrency/tests/recipes.rs`), in
+/// which etcdctl and `coracle ctl` compete for the same locks and elections.
 #[test]
 #[ignore = "needs --long and protoc"]
 fn concurrency_crate_passes_its_recipe_tests() -> Result<()> {
