@@ -160,8 +160,9 @@ pub enum Note {
     /// This new leader has restarted the timers of all leases. Each pair is a lease ID and its
     /// remaining TTL in milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },
-    /// A self-healing finding or action of this member, as in its [journal](crate::platform::journal). The
-    /// text is only for display; checkers match the structured variants below.
+    /// A self-healing finding or action of this member, as in its
+    /// [journal](crate::platform::journal). The text is only for display; checkers match the
+    /// structured variants below.
     SelfHealing { text: String },
     /// A scrub has read all files and found no corruption.
     Scrubbed,

@@ -386,7 +386,7 @@ impl Node {
             self.handles.log.wait_until_idle().await;
             return backend.abandon();
         }
-        if let Err(fatal) = self.handles.log.renew_end_file().await {
+        if let Err(fatal) = self.handles.log.end_file().renew().await {
             crate::log!(error, %fatal, "the log's end file could not be replaced");
         }
         let closed = run_on_worker(&self.handles.shared.worker, move || backend.close()).await;

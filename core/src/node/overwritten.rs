@@ -86,11 +86,14 @@ impl OverwrittenEntries {
         let committed = log.last_committed().map_or(0, |last| last.index).max(applied);
         let mut lines = self.unconfirmed.lock().clone();
         let count = lines.len();
-        log.visit_commands_from(committed + 1, &mut |LogId { index, term, .. }, encoded| {
-            if let Some(request) = apply::decode(encoded).ok().and_then(client_write) {
-                lines.insert(EntryLine { index, term, request: format!("{request:?}") });
-            }
-        })?;
+        log.reader().visit_commands_from(
+            committed + 1,
+            &mut |LogId { index, term, .. }, encoded| {
+                if let Some(request) = apply::decode(encoded).ok().and_then(client_write) {
+                    lines.insert(EntryLine { index, term, request: format!("{request:?}") });
+                }
+            },
+        )?;
         if lines.len() > count {
             // The file is replaced by a rename, because it may have the only copy of some lines.
             let partial = format!("{UNCONFIRMED_FILE}.part");

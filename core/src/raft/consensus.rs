@@ -10,6 +10,7 @@ use super::election::compare_links::LinkMonitor;
 use super::election::compare_logs::LogComparison;
 use super::election::failover::FastFailover;
 use super::election::leader::Leader;
+use super::election::rollback_guard::RollbackGuard;
 use super::election::transfer::LeadershipTransfer;
 use super::election::voter::Voter;
 use super::error::ConsensusError;
@@ -46,6 +47,7 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) voter: Arc<Voter<R>>,
     pub(super) failover: Arc<FastFailover<R>>,
     pub(super) log_comparison: Arc<LogComparison<R>>,
+    pub(super) rollback_guard: Arc<RollbackGuard<R>>,
     pub(super) leader: Leader<R>,
     pub(super) transfer: Arc<LeadershipTransfer<R>>,
     pub(super) link_monitor: Arc<LinkMonitor<R>>,
@@ -64,9 +66,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         let context = Arc::new(Context::new(host, options, log.clone())?);
         let config = Arc::new(openraft_config(&options, &context.timeouts));
         let apply_progress = Box::new(state_machine.progress());
-        let (network, log) = (NetworkFactory(context.clone()), RaftLog::<R>::new(log));
-        let raft = Raft::new(local_id, config, network, log, state_machine);
-        let handles = Handles::new(raft.await.map_err(ConsensusError::openraft)?, context.clone());
+        let rollback_guard = Arc::new(RollbackGuard::new(&context));
+        let network =
+            NetworkFactory { context: context.clone(), rollback_guard: rollback_guard.clone() };
+        let raft = Raft::new(local_id, config, network, RaftLog::<R>::new(log), state_machine);
+        let raft = raft.await.map_err(ConsensusError::openraft)?;
+        let handles = Handles::new(raft, context.clone(), rollback_guard.clone());
         context.state().recovery.start(context.now());
 
         let log_comparison = Arc::new(LogComparison::new(&handles));
@@ -88,6 +93,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             voter,
             failover,
             log_comparison,
+            rollback_guard,
             transfer,
             link_monitor,
             handles,

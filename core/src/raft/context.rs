@@ -14,6 +14,7 @@ use super::election::link_speed::TransferBackoff;
 use super::election::recovery::LogRecovery;
 use super::election::timer::{ElectionTimer, PendingVote};
 use super::error::ConsensusError;
+use super::network::Peer;
 use super::options::ConsensusOptions;
 use super::replication::acknowledged::AckTracker;
 use super::replication::confirmations::ReadConfirmations;
@@ -112,6 +113,11 @@ impl<R: AsyncRuntime> Context<R> {
             log_end_reported,
             state,
         })
+    }
+
+    pub(super) fn peer(self: &Arc<Self>, id: u64) -> Peer<R> {
+        assert_ne!(id, self.host.identity.member_id, "a member sends no messages to itself");
+        Peer { context: self.clone(), id }
     }
 
     /// Locks the state. The caller must take no other lock while it holds this one.

@@ -114,9 +114,11 @@ raft_group! {
     failover {
         fn on_member_exited(member: u64) -> ();
     }
-    log_comparison {
+    rollback_guard {
         fn copy_status() -> CopyStatus;
         fn accept_copy() -> ();
+    }
+    log_comparison {
         async fn compare_logs() -> ();
     }
     leader {

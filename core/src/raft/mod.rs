@@ -39,8 +39,9 @@
 //! | job | parts |
 //! |---|---|
 //! | appending to the log | `Proposals`, `MembershipChanges` |
-//! | replication and reads | `Follower`, `CommitNotices`, `Reads` |
-//! | elections | `Candidate`, `Voter`, `FastFailover`, `LogComparison` |
+//! | replication and reads | `Follower`, `CommitNotices`, `SnapshotSender`, `Reads` |
+//! | elections | `Candidate`, `Voter`, `VoteRequester`, `FastFailover` |
+//! | a log that may be rolled back | `LogComparison`, `RollbackGuard` |
 //! | leading | `Leader`, `LeadershipTransfer`, `LinkMonitor` |
 //! | purging the log | `LogPurger`, `CatchUpRetention` |
 //! | term, role and progress | `StatusReader` |

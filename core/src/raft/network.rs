@@ -14,12 +14,14 @@ use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteRe
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::context::Context;
+use super::election::request_vote::VoteRequester;
+use super::election::rollback_guard::RollbackGuard;
 use super::error::PeerError;
 use super::replication::acknowledged::RejectionBackoff;
 use super::replication::append::AppendMessage;
 use super::replication::followers::FollowerContact;
 use super::replication::pipeline::{Pipeline, ReplicationReport};
-use super::replication::snapshot::OutgoingSnapshot;
+use super::replication::snapshot::{OutgoingSnapshot, SnapshotSender};
 use super::replication::window::SendWindow;
 use super::storage::snapshot::RaftSnapshot;
 use super::types::{TypeConfig, Vote};
@@ -43,13 +45,6 @@ pub(super) struct Peer<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Clone for Peer<R> {
     fn clone(&self) -> Self {
         self.context.peer(self.id)
-    }
-}
-
-impl<R: AsyncRuntime> Context<R> {
-    pub(super) fn peer(self: &Arc<Self>, id: u64) -> Peer<R> {
-        assert_ne!(id, self.host.identity.member_id, "a member sends no messages to itself");
-        Peer { context: self.clone(), id }
     }
 }
 
@@ -128,20 +123,24 @@ impl<R: AsyncRuntime> Peer<R> {
     }
 }
 
-pub(super) struct NetworkFactory<R: AsyncRuntime>(pub Arc<Context<R>>);
+pub(super) struct NetworkFactory<R: AsyncRuntime> {
+    pub context: Arc<Context<R>>,
+    pub rollback_guard: Arc<RollbackGuard<R>>,
+}
 
 impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
     type Network = Network<R>;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network<R> {
         let round_trip =
-            self.0.state().followers.votes.get(&target).map(|reply| reply.vote_latency);
+            self.context.state().followers.votes.get(&target).map(|reply| reply.vote_latency);
         Network {
-            peer: self.0.peer(target),
-            window: SendWindow::new(round_trip.unwrap_or_default(), &self.0.timeouts),
+            peer: self.context.peer(target),
+            window: SendWindow::new(round_trip.unwrap_or_default(), &self.context.timeouts),
             has_rejected_tail: false,
             rejection_backoff: RejectionBackoff::default(),
-            failed_transfers: 0,
+            votes: VoteRequester::new(self.context.peer(target), self.rollback_guard.clone()),
+            snapshots: SnapshotSender::new(self.context.peer(target)),
         }
     }
 }
@@ -154,8 +153,8 @@ pub(super) struct Network<R: AsyncRuntime> {
     /// last common entry.
     pub has_rejected_tail: bool,
     pub rejection_backoff: RejectionBackoff,
-    /// The number of consecutive failed snapshot transfers.
-    pub failed_transfers: u32,
+    votes: VoteRequester<R>,
+    snapshots: SnapshotSender<R>,
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
@@ -192,7 +191,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.peer.request_vote(rpc, false).await
+        self.votes.request_vote(rpc, false).await
     }
 
     // Overridden because openraft's default implementation grants every pre-vote, which would
@@ -202,7 +201,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.peer.request_vote(rpc, true).await
+        self.votes.request_vote(rpc, true).await
     }
 
     async fn full_snapshot(
@@ -212,7 +211,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        self.transfer_snapshot(vote, snapshot, cancel).await
+        self.snapshots.transfer_snapshot(vote, snapshot, cancel).await
     }
 
     fn backoff(&self) -> Option<Backoff> {

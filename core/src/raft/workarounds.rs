@@ -130,36 +130,31 @@ impl<R: AsyncRuntime> Workarounds<R> {
     }
 }
 
-impl<R: AsyncRuntime> Peer<R> {
-    /// Builds a message with the entries that this peer probably lacks, to send instead of a new
-    /// leader's first `message`.
-    ///
-    /// If a member rejects the leader's first entry, openraft does a binary search of the whole log
-    /// for the last common entry, with a round trip and up to a megabyte for each step. The Raft
-    /// paper starts at the end, where the logs usually agree. If the member accepts this message,
-    /// the pipeline responds to all steps of the search locally.
-    pub(super) fn build_tail_append(&self, message: &AppendMessage) -> Option<AppendMessage> {
-        let (context, vote, commit) = (&self.context, message.vote, message.commit);
-        let before_last = context.log.last_log_id()?.index.checked_sub(1)?;
-        let after = {
-            let state = context.state();
-            if state.ack_tracker.last_acked(self.id, vote).is_some() {
-                return None;
-            }
-            let response = state.followers.votes.get(&self.id);
-            response.map_or(before_last, |response| response.last_index.min(before_last))
-        };
-        if message.prev_log_id.is_some_and(|previous| after < previous.index) {
+/// Builds a message with the entries that this peer probably lacks, to send instead of a new
+/// leader's first `message`.
+///
+/// If a member rejects the leader's first entry, openraft does a binary search of the whole log
+/// for the last common entry, with a round trip and up to a megabyte for each step. The Raft
+/// paper starts at the end, where the logs usually agree. If the member accepts this message,
+/// the pipeline responds to all steps of the search locally.
+pub(super) fn build_tail_append<R: AsyncRuntime>(
+    peer: &Peer<R>,
+    message: &AppendMessage,
+) -> Option<AppendMessage> {
+    let (context, vote, commit) = (&peer.context, message.vote, message.commit);
+    let before_last = context.log.last_log_id()?.index.checked_sub(1)?;
+    let after = {
+        let state = context.state();
+        if state.ack_tracker.last_acked(peer.id, vote).is_some() {
             return None;
         }
-        let (previous, entries) =
-            context.log.read_after(vote, after, context.options.max_payload_entries)?;
-        Some(AppendMessage {
-            vote,
-            prev_log_id: Some(previous),
-            entries,
-            commit,
-            is_pipelined: false,
-        })
+        let response = state.followers.votes.get(&peer.id);
+        response.map_or(before_last, |response| response.last_index.min(before_last))
+    };
+    if message.prev_log_id.is_some_and(|previous| after < previous.index) {
+        return None;
     }
+    let (previous, entries) =
+        context.log.reader().read_after(vote, after, context.options.max_payload_entries)?;
+    Some(AppendMessage { vote, prev_log_id: Some(previous), entries, commit, is_pipelined: false })
 }

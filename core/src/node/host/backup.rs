@@ -116,7 +116,8 @@ impl BackupSource {
     /// Returns nothing if the log lacks the first entry. Reads the disk on the calling thread.
     pub fn applied_commands(&self, range: Range<u64>) -> Vec<Bytes> {
         let last = self.position().map_or(0, |position| position.index);
-        let commands = self.log.commands(range.start..range.end.min(last + 1), LOG_READ_BYTES);
+        let commands =
+            self.log.reader().commands(range.start..range.end.min(last + 1), LOG_READ_BYTES);
         let redacted = self.state.timeline.redact_rejected(range.start, commands);
         self.failure_policy.or_stop(redacted).unwrap_or_default()
     }

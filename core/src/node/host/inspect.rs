@@ -147,7 +147,7 @@ impl Inspector {
     /// The index, term and content of the last `count` log entries, oldest first. For a
     /// transaction, also returns its first write.
     pub fn log_tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
-        self.log.tail(count)
+        self.log.reader().tail(count)
     }
 
     /// How long the current log write has been waiting for the disk.

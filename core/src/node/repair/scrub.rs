@@ -72,7 +72,7 @@ impl Scrubber {
         let (listed, disk) = (segments.clone(), self.failure_policy.platform.disk());
         let measure = move || listed.check_files_exist(&*disk).and_then(|()| listed.size());
         let (_, log_bytes) = run_on_worker(&self.worker, measure).await?;
-        self.log.rewrite_end_file();
+        self.log.end_file().rewrite();
         let log = self
             .scrub_in_steps(
                 log_bytes + self.config.wal.segment_bytes,

@@ -190,7 +190,7 @@ async fn open<R: AsyncRuntime>(
     let log = checked.log.clone();
     let host = StartHost { identity, platform: &**platform, runtime };
     let plan = evidence.plan(config, &host, &state, checked).await?;
-    log.trace_opened();
+    log.tracer().opened();
 
     // The mark must be durable before the evidence for it is gone, and with a new identity.
     if let Some(mark) = plan.mark {
@@ -242,9 +242,9 @@ fn record_log_end(
     plan: &StartPlan,
 ) -> Result<(), StartError> {
     if config.self_healing || disk.has_file_identities() {
-        log.enable_end_file(plan.awaits_witnesses)?;
+        log.end_file().enable(plan.awaits_witnesses)?;
     } else if plan.mark.is_some() {
-        log.remove_end_file()?;
+        log.end_file().remove()?;
     }
     Ok(())
 }
@@ -271,7 +271,7 @@ impl OpenedStorage {
         };
         shared.headroom.record_missed_commit(log.last_committed().map_or(0, |id| id.index));
         let step_keys = config.limits.step_keys;
-        let (log_end, entries) = (log.durable_end(), log.entry_reader());
+        let (log_end, entries) = (log.durable_end(), log.reader().entry_reader());
         let machine =
             StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
         let options = ConsensusOptions {

@@ -151,7 +151,7 @@ impl StartupWaiter {
             self.gate.set_wait(Some(StartupWait::Copy(self.names(&silent))));
             self.runtime.sleep(self.config.heartbeat_interval / 2).await;
         }
-        self.log.forget_copy().await
+        self.log.end_file().forget_copy().await
     }
 
     /// Durably marks the state, unless it `has_mark` from a peer, and then takes part in Raft.

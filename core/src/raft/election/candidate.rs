@@ -3,28 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::network::RPCTypes;
-use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
 
-use super::ballot::{Ballot, VoteOutcome};
+use super::ballot::Ballot;
 use super::compare_logs::LogComparison;
 use super::failover::FastFailover;
+use super::rollback_guard::RollbackGuard;
 use super::timer::{Failover, NextCampaign};
 use super::voter::Voter;
 use crate::api::coraclepb as pb;
-use crate::api::coraclepb::peer_request::Request;
-use crate::api::coraclepb::peer_response::Response;
 use crate::platform::Platform;
 use crate::raft::context::Context;
 use crate::raft::handles::{Handles, Openraft};
-use crate::raft::network::{Peer, RpcResult, unexpected_response};
-use crate::raft::replication::followers::VoterInfo;
 use crate::raft::status::StatusReader;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::TypeConfig;
 use crate::raft::workarounds::Workarounds;
 use crate::trace::{Event, Note};
 
@@ -45,6 +39,7 @@ pub(in crate::raft) struct Candidate<R: AsyncRuntime> {
     status: Arc<StatusReader<R>>,
     workarounds: Arc<Workarounds<R>>,
     log_comparison: Arc<LogComparison<R>>,
+    rollback_guard: Arc<RollbackGuard<R>>,
     failover: Arc<FastFailover<R>>,
     voter: Arc<Voter<R>>,
 }
@@ -63,6 +58,7 @@ impl<R: AsyncRuntime> Candidate<R> {
             status: handles.status.clone(),
             workarounds: handles.workarounds.clone(),
             log_comparison: log_comparison.clone(),
+            rollback_guard: handles.rollback_guard.clone(),
             failover: failover.clone(),
             voter: voter.clone(),
         }
@@ -142,7 +138,9 @@ impl<R: AsyncRuntime> Candidate<R> {
         let mut leader_exited = self.failover.watch_leader_exit();
         let begun = context.state().timer.reset_at;
         let is_ready = || {
-            context.knows_other_logs() && !context.lacks_witnesses() && platform.allows_campaign()
+            self.rollback_guard.knows_other_logs()
+                && !self.rollback_guard.lacks_witnesses()
+                && platform.allows_campaign()
         };
         let (mut drawn_for_term, mut leader_wait) = (None, None);
         loop {
@@ -305,76 +303,5 @@ impl<R: AsyncRuntime> Candidate<R> {
         }
         crate::log!(warn, "no leader was elected in time; {}", context.state().ballot.describe());
         NextCampaign::Immediately
-    }
-}
-
-impl<R: AsyncRuntime> Peer<R> {
-    /// Requests a vote or pre-vote from this peer, and records the response in the ballot.
-    pub(in crate::raft) async fn request_vote(
-        &self,
-        rpc: VoteRequest<TypeConfig<R>>,
-        pre_vote: bool,
-    ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        let (context, term) = (&self.context, rpc.vote.leader_id.term);
-        assert_eq!(rpc.vote.leader_id.voted_for, context.host.identity.member_id);
-        assert!(!rpc.vote.committed, "a leader asks for no votes");
-        context.state().ballot.record_request(term, pre_vote, self.id);
-        let message = pb::VoteRequest {
-            vote: Some(rpc.vote.into()),
-            last_log_id: rpc.last_log_id.map(Into::into),
-            leadership_transfer: rpc.leadership_transfer_from.is_some(),
-            leader_ended: context.state().timer.is_failing_over(),
-        };
-        let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };
-        let (mut response, may_lead) =
-            join(self.send_vote_rpc(term, request), context.may_elect(&message)).await;
-        if pre_vote && context.state().timer.failover() == Some(Failover::Yielded) {
-            response = Err(unexpected_response("this member supports another candidate"));
-        }
-        let outcome = match &response {
-            _ if !may_lead => VoteOutcome::MayLackEntries,
-            Ok(response) if response.vote_granted => VoteOutcome::Granted,
-            Ok(response) => {
-                VoteOutcome::from_rejection(&response.vote, response.last_log_id, rpc.last_log_id)
-            }
-            Err(error) => VoteOutcome::Failed(error.to_string()),
-        };
-        context.state().ballot.record_outcome(term, pre_vote, self.id, outcome);
-        if may_lead {
-            response
-        } else {
-            Err(unexpected_response("another voter may have newer entries"))
-        }
-    }
-
-    async fn send_vote_rpc(
-        &self,
-        term: u64,
-        request: Request,
-    ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        let (context, start) = (&self.context, self.context.now());
-        let is_vote = matches!(request, Request::Vote(_));
-        let limit = if is_vote { context.timeouts.vote } else { context.timeouts.response };
-        context.state().followers.votes.retain(|_, response| response.term == term);
-        let response = self.call(request, limit).await;
-        let response = response.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
-        let (Response::Vote(response) | Response::PreVote(response)) = response else {
-            return Err(unexpected_response("not the answer to a vote request"));
-        };
-        if let Some(last) = response.last_log_id {
-            // Cap the measured round trip, because it determines the timeout for the first
-            // AppendEntries, which may be lost.
-            let vote_latency = context.since(start).min(context.timeouts.longest_round_trip);
-            let vote_info = VoterInfo { term, last_index: last.index, vote_latency };
-            context.state().followers.votes.insert(self.id, vote_info);
-        }
-        Ok(VoteResponse {
-            vote: response
-                .vote
-                .ok_or_else(|| unexpected_response("an answer without a vote"))?
-                .into(),
-            vote_granted: response.granted,
-            last_log_id: response.last_log_id.map(LogId::from),
-        })
     }
 }

@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 
 use super::link_speed::{LinkMeasurement, VoterLinks};
+use super::quorum::quorum_status;
 use super::transfer::LeadershipTransfer;
 use super::write_gate::WriteGate;
 use crate::api::coraclepb as pb;
@@ -76,7 +77,7 @@ impl<R: AsyncRuntime> LinkMonitor<R> {
     /// Returns the longest wait for a majority, and the backlog, since the last call. `None` unless
     /// a majority of other voters responds.
     fn take_load(&self) -> Option<LinkLoad> {
-        let ((quorum, others), now) = (self.context.quorum_status(), self.context.now());
+        let ((quorum, others), now) = (quorum_status(&self.context), self.context.now());
         let mut loads = Vec::new();
         let mut bytes = 0;
         for (id, contact) in &mut self.context.state().followers.contacts {

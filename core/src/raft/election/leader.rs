@@ -17,12 +17,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::compare_links::LinkMonitor;
 use super::health::{ApplyStall, LeaderExit, LeaderHealth, QuorumStatus};
+use super::quorum::quorum_status;
 use super::transfer::LeadershipTransfer;
 use super::write_gate::WriteGate;
 use crate::humanize::humanize_duration;
 use crate::raft::context::Context;
 use crate::raft::handles::{Handles, Openraft};
-use crate::raft::replication::followers::FollowerContact;
 use crate::raft::status::StatusReader;
 use crate::raft::storage::catch_up::CatchUpRetention;
 use crate::raft::storage::state_machine::ApplyProgress;
@@ -132,7 +132,7 @@ impl<R: AsyncRuntime> Leader<R> {
             let apply_stall =
                 is_apply_stalled.then_some(ApplyStall { grace_period: apply.grace_period });
             former_progress = progress;
-            let (quorum, _) = self.context.quorum_status();
+            let (quorum, _) = quorum_status(&self.context);
             context
                 .state()
                 .followers
@@ -185,7 +185,7 @@ impl<R: AsyncRuntime> Leader<R> {
     }
 
     async fn reaches_majority(&self) -> bool {
-        let (QuorumStatus { required_peers, .. }, others) = self.context.quorum_status();
+        let (QuorumStatus { required_peers, .. }, others) = quorum_status(&self.context);
         let probe = |id: u64| self.context.peer(id).probe();
         let mut responses: FuturesUnordered<_> =
             others.into_iter().map(|(id, _)| id).map(probe).collect();
@@ -224,18 +224,5 @@ impl<R: AsyncRuntime> Leader<R> {
     /// Sets whether this member, as the leader, tells its followers that it cannot commit.
     pub(in crate::raft) fn set_commit_stalled(&self, is_stalled: bool) {
         self.context.state().followers.is_commit_stalled = is_stalled;
-    }
-}
-
-impl<R: AsyncRuntime> Context<R> {
-    /// Returns the quorum's status, and the other voters sorted by how overdue their responses are.
-    pub(super) fn quorum_status(&self) -> (QuorumStatus, Vec<(u64, FollowerContact)>) {
-        let (now, timeouts, voters) = (self.now(), &self.timeouts, self.voters());
-        let followers = &mut self.state().followers;
-        let others = voters.iter().copied().filter(|id| *id != self.host.identity.member_id);
-        let mut others: Vec<_> =
-            others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
-        others.sort_by_key(|(_, contact)| contact.overdue_for(now));
-        (QuorumStatus::from_contacts(voters.len(), &others, now, timeouts), others)
     }
 }

@@ -12,6 +12,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
+use super::quorum::quorum_status;
 use super::write_gate::WriteGate;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
@@ -20,7 +21,7 @@ use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
 use crate::raft::handles::{Handles, Openraft};
 use crate::raft::hedge::hedged_request;
-use crate::raft::replication::append::AppendOutcome;
+use crate::raft::replication::append::{AppendOutcome, empty_append, heartbeat};
 use crate::raft::replication::followers::FollowerContact;
 use crate::raft::runtime;
 use crate::raft::status::StatusReader;
@@ -76,7 +77,7 @@ impl<R: AsyncRuntime> LeadershipTransfer<R> {
         let peer = self.context.peer(successor);
         loop {
             let last = self.context.log.last_log_id();
-            if peer.clone().heartbeat(peer.empty_append(term)).await == Ok(AppendOutcome::Stored)
+            if heartbeat(peer.clone(), empty_append(&peer, term)).await == Ok(AppendOutcome::Stored)
                 && self.await_replication(successor, last).await
                 && !self.write_gate.is_paused()
             {
@@ -179,6 +180,6 @@ impl<R: AsyncRuntime> LeadershipTransfer<R> {
                 contact.overdue_for(self.context.now()) < self.context.timeouts.election;
             (responses, status.matched.get(id).copied(), contact.last_heard)
         };
-        self.context.quorum_status().1.into_iter().max_by_key(rank).map(|(id, _)| id)
+        quorum_status(&self.context).1.into_iter().max_by_key(rank).map(|(id, _)| id)
     }
 }

@@ -9,6 +9,7 @@ use openraft::raft::VoteResponse;
 use super::compare_logs::LogComparison;
 use super::failover::FastFailover;
 use super::rejection::VoterState;
+use super::rollback_guard::RollbackGuard;
 use super::timer::PendingVote;
 use crate::api::coraclepb as pb;
 use crate::raft::PeerError;
@@ -44,6 +45,7 @@ pub(in crate::raft) struct Voter<R: AsyncRuntime> {
     status: Arc<StatusReader<R>>,
     workarounds: Arc<Workarounds<R>>,
     log_comparison: Arc<LogComparison<R>>,
+    rollback_guard: Arc<RollbackGuard<R>>,
     failover: Arc<FastFailover<R>>,
 }
 
@@ -60,6 +62,7 @@ impl<R: AsyncRuntime> Voter<R> {
             status: handles.status.clone(),
             workarounds: handles.workarounds.clone(),
             log_comparison: log_comparison.clone(),
+            rollback_guard: handles.rollback_guard.clone(),
             failover: failover.clone(),
         }
     }
@@ -71,7 +74,7 @@ impl<R: AsyncRuntime> Voter<R> {
     ) -> Result<pb::VoteResponse, PeerError> {
         let (context, vote) = (&self.context, request.vote.ok_or(MISSING_VOTE_ERROR)?);
         if request.leadership_transfer {
-            context.check_may_follow(None)?;
+            self.rollback_guard.check_may_follow(None)?;
             self.log_comparison.recover_term(&vote).await;
         } else if let Some(reason) = self.check_vote(&request).await {
             self.trace_rejection(&request, false, reason);
@@ -131,7 +134,7 @@ impl<R: AsyncRuntime> Voter<R> {
         if self.state().has_lease_promise {
             return Some(VoteRejection::KeepsPromise);
         }
-        if !self.context.may_elect(request).await {
+        if !self.rollback_guard.may_elect(request).await {
             return Some(VoteRejection::MayLackEntries);
         }
         self.log_comparison.recover_term(&request.vote.unwrap_or_default()).await;
@@ -192,7 +195,7 @@ impl<R: AsyncRuntime> Voter<R> {
         }
         drop(metrics);
         response.committed = committed.map(Into::into);
-        response.is_copy = self.context.is_copy();
+        response.is_copy = self.rollback_guard.is_copy();
         Ok(response)
     }
 
@@ -202,7 +205,7 @@ impl<R: AsyncRuntime> Voter<R> {
         let is_candidacy = request.last_log_id.is_some();
         is_candidacy
             && !self.context.options.assumes_durability
-            && !self.context.may_elect(request).await
+            && !self.rollback_guard.may_elect(request).await
     }
 
     /// The facts on which this member's votes depend, at this moment.

@@ -14,32 +14,30 @@ use openraft::AsyncRuntime;
 use crate::raft::network::Peer;
 use crate::raft::types::{LogId, Vote};
 
-impl<R: AsyncRuntime> Peer<R> {
-    /// How long messages to this member may wait; zero if it has clients that would notice.
-    pub(super) fn lazy_delay(&self) -> Duration {
-        let context = &self.context;
-        let recently = context.now().saturating_sub(context.timeouts.election);
-        let has_clients = self.with_contact(|contact| {
-            contact.has_watchers || contact.notice_policy.is_expedited_after(recently)
-        });
-        if has_clients { Duration::ZERO } else { context.options.lazy_delay }
-    }
+/// How long messages to this member may wait; zero if it has clients that would notice.
+pub(super) fn lazy_delay<R: AsyncRuntime>(peer: &Peer<R>) -> Duration {
+    let context = &peer.context;
+    let recently = context.now().saturating_sub(context.timeouts.election);
+    let has_clients = peer.with_contact(|contact| {
+        contact.has_watchers || contact.notice_policy.is_expedited_after(recently)
+    });
+    if has_clients { Duration::ZERO } else { context.options.lazy_delay }
+}
 
-    /// Whether a majority has `entry` without this member.
-    pub(super) fn is_spare(&self, vote: Vote, entry: Option<LogId>) -> bool {
-        let (voters, leader) = (self.context.voters(), vote.leader_id.voted_for);
-        let acks = &self.context.state().ack_tracker;
-        let has_entry = |id: &&u64| **id == leader || acks.last_acked(**id, vote) >= entry;
-        voters.iter().filter(|id| **id != self.id).filter(has_entry).count() > voters.len() / 2
-    }
+/// Whether a majority has `entry` without this member.
+pub(super) fn is_spare<R: AsyncRuntime>(peer: &Peer<R>, vote: Vote, entry: Option<LogId>) -> bool {
+    let (voters, leader) = (peer.context.voters(), vote.leader_id.voted_for);
+    let acks = &peer.context.state().ack_tracker;
+    let has_entry = |id: &&u64| **id == leader || acks.last_acked(**id, vote) >= entry;
+    voters.iter().filter(|id| **id != peer.id).filter(has_entry).count() > voters.len() / 2
+}
 
-    /// Completes once a client waits at this member.
-    pub(super) async fn wait_for_client(&self) {
-        poll_fn(|cx| {
-            // Register first, so that no wake-up is lost.
-            self.context.state().followers.lazy_pipelines.insert(self.id, cx.waker().clone());
-            if self.lazy_delay().is_zero() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await
-    }
+/// Completes once a client waits at this member.
+pub(super) async fn wait_for_client<R: AsyncRuntime>(peer: &Peer<R>) {
+    poll_fn(|cx| {
+        // Register first, so that no wake-up is lost.
+        peer.context.state().followers.lazy_pipelines.insert(peer.id, cx.waker().clone());
+        if lazy_delay(peer).is_zero() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await
 }

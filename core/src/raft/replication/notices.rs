@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
 
 use super::append::AppendMessage;
+use super::reads::send_heartbeat;
 use crate::raft::context::Context;
 use crate::raft::handles::Handles;
 use crate::raft::status::StatusReader;
@@ -91,7 +92,7 @@ impl<R: AsyncRuntime> CommitNotices<R> {
                 .is_some_and(|contact| contact.notice_policy.expedite_until(until))
         };
         if is_deferred && let Some(term) = self.status.elected_term() {
-            self.context.send_heartbeat(member, term);
+            send_heartbeat(&self.context, member, term);
         }
     }
 }

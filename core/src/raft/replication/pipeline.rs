@@ -27,7 +27,8 @@ use openraft::AsyncRuntime;
 use openraft::network::RPCTypes;
 use openraft::raft::{AppendError, AppendResult};
 
-use super::append::{AppendCallResult, AppendMessage, AppendOutcome};
+use super::append::{AppendCallResult, AppendMessage, AppendOutcome, append, heartbeat};
+use super::lazy::{is_spare, lazy_delay, wait_for_client};
 use super::notices::DeferredNotice;
 use super::window::{SMALL_MESSAGE_BYTES, SendOutcome, send_spacing};
 use crate::limits::MAX_PIPELINE_DEPTH;
@@ -35,6 +36,7 @@ use crate::platform::TransportError;
 use crate::raft::network::{Network, RpcResult, unexpected_response};
 use crate::raft::storage::log::entry_bytes;
 use crate::raft::types::{LogId, TypeConfig, Vote};
+use crate::raft::workarounds::build_tail_append;
 
 /// The transport's timeout for entries, effectively unlimited. The pipeline applies its own
 /// timeout, which depends on the messages ahead in the queue.
@@ -62,9 +64,7 @@ enum MessageKind {
     /// Entries that were sent while earlier ones were still in flight.
     Pipelined,
     /// A message with the log's last entries, sent instead of openraft's first message to avoid its
-    /// binary search ([`Peer::build_tail_append`]).
-    ///
-    /// [`Peer::build_tail_append`]: crate::raft::network::Peer::build_tail_append
+    /// binary search ([`build_tail_append`]).
     Tail,
 }
 
@@ -191,7 +191,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         let peer = &self.network.peer;
         let mut timer = pin!(async {
             if let Some(wait) = lazy_wait {
-                select(pin!(R::sleep(wait)), pin!(peer.wait_for_client())).await;
+                select(pin!(R::sleep(wait)), pin!(wait_for_client(peer))).await;
                 return PipelineEvent::MaySend;
             }
             let Some(oldest) = oldest else { return std::future::pending().await };
@@ -235,7 +235,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
     /// does not start a wait, which would only delay its commit notice.
     fn lazy_wait(&self, now: Duration) -> Option<Duration> {
         let [last, previous] = self.entries_sent_at;
-        let delay = self.is_spare.then(|| self.network.peer.lazy_delay())?;
+        let delay = self.is_spare.then(|| lazy_delay(&self.network.peer))?;
         let wait = (last + delay).saturating_sub(now).min(delay);
         (!wait.is_zero() && last < previous + delay * 2).then_some(wait)
     }
@@ -275,12 +275,12 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
 
         if message.entries.is_empty() && is_first {
             sent.kind = MessageKind::Heartbeat;
-            self.heartbeat = Some((sent, peer.heartbeat(message).boxed()));
+            self.heartbeat = Some((sent, heartbeat(peer, message).boxed()));
             return;
         }
         // This message supersedes a deferred notice, because its commit index is newer.
         let replaced = self.deferred_notice.take();
-        let delay = peer.context.options.commit_notice_delay.max(peer.lazy_delay());
+        let delay = peer.context.options.commit_notice_delay.max(lazy_delay(&peer));
         if message.entries.is_empty() {
             if peer.with_contact(|contact| contact.notice_policy.should_defer(sent_at)) {
                 let timer = replaced.map_or_else(|| R::sleep(delay).boxed(), |it| it.timer);
@@ -296,7 +296,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             (sent.kind, message.is_pipelined) = (MessageKind::Pipelined, true);
         } else if is_first
             && !self.network.has_rejected_tail
-            && let Some(tail) = peer.build_tail_append(&message)
+            && let Some(tail) = build_tail_append(&peer, &message)
         {
             (sent.kind, message, self.input) = (MessageKind::Tail, tail, None);
         }
@@ -305,7 +305,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         }
         sent.last_log_id = last_log_id.min(message.last_log_id());
         sent.bytes = message.entries.iter().map(entry_bytes).sum();
-        self.entries.push_back((sent, peer.append(message, TRANSPORT_TIMEOUT).boxed()));
+        self.entries.push_back((sent, append(peer, message, TRANSPORT_TIMEOUT).boxed()));
         self.record_backlog();
     }
 
@@ -314,7 +314,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         if self.notices.len() < MAX_PIPELINE_DEPTH {
             let peer = self.network.peer.clone();
             let limit = peer.context.timeouts.response;
-            self.notices.push_back(peer.append(notice, limit).boxed());
+            self.notices.push_back(append(peer, notice, limit).boxed());
         }
     }
 
@@ -327,7 +327,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                 (sent.last_log_id, self.network.peer.context.now());
             self.entries.retain(|(other, _)| other.last_log_id > sent.last_log_id);
             self.is_spare = sent.bytes < SMALL_MESSAGE_BYTES
-                && self.network.peer.is_spare(sent.vote, sent.last_log_id);
+                && is_spare(&self.network.peer, sent.vote, sent.last_log_id);
             self.adjust_window(sent, SendOutcome::Responded(self.last_acked_at - sent.sent_at));
             self.record_backlog();
         }

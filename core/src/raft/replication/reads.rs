@@ -5,6 +5,7 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::append::{append, empty_append};
 use super::confirmations::is_majority;
 use crate::raft::ProposeError;
 use crate::raft::context::Context;
@@ -71,7 +72,7 @@ impl<R: AsyncRuntime> Reads<R> {
             state.read_confirmations.begin_read(term, membership.clone(), now)
         };
         for voter in membership.membership().voter_ids().filter(|id| *id != self.local_id) {
-            self.context.send_heartbeat(voter, term);
+            send_heartbeat(&self.context, voter, term);
         }
         // Allow two round trips: if these heartbeats are lost, only the regular heartbeat after the
         // one in flight can confirm the read.
@@ -106,19 +107,17 @@ impl<R: AsyncRuntime> Reads<R> {
     }
 }
 
-impl<R: AsyncRuntime> Context<R> {
-    /// Sends a heartbeat now. openraft would first wait for the response to its previous one.
-    pub(super) fn send_heartbeat(self: &Arc<Self>, voter: u64, term: u64) {
-        if !self.state().read_confirmations.begin_heartbeat(voter) {
-            return;
-        }
-        let peer = self.peer(voter);
-        drop(R::spawn(async move {
-            let limit = peer.context.timeouts.longest_round_trip;
-            // The result is ignored: `append` records the confirmation itself, and openraft learns
-            // of conflicts and higher terms from its own heartbeats.
-            let _ = peer.clone().append(peer.empty_append(term), limit).await;
-            peer.context.state().read_confirmations.end_heartbeat(voter);
-        }));
+/// Sends a heartbeat now. openraft would first wait for the response to its previous one.
+pub(super) fn send_heartbeat<R: AsyncRuntime>(context: &Arc<Context<R>>, voter: u64, term: u64) {
+    if !context.state().read_confirmations.begin_heartbeat(voter) {
+        return;
     }
+    let peer = context.peer(voter);
+    drop(R::spawn(async move {
+        let limit = peer.context.timeouts.longest_round_trip;
+        // The result is ignored: `append` records the confirmation itself, and openraft learns
+        // of conflicts and higher terms from its own heartbeats.
+        let _ = append(peer.clone(), empty_append(&peer, term), limit).await;
+        peer.context.state().read_confirmations.end_heartbeat(voter);
+    }));
 }

@@ -16,6 +16,7 @@ use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
 use crate::raft::election::compare_logs::LogComparison;
 use crate::raft::election::recovery::covers_commit_index;
+use crate::raft::election::rollback_guard::RollbackGuard;
 use crate::raft::handles::{Handles, Openraft};
 use crate::raft::status::StatusReader;
 use crate::raft::storage::snapshot::RaftSnapshot;
@@ -28,6 +29,7 @@ pub(in crate::raft) struct Follower<R: AsyncRuntime> {
     metrics: Metrics<R>,
     status: Arc<StatusReader<R>>,
     log_comparison: Arc<LogComparison<R>>,
+    rollback_guard: Arc<RollbackGuard<R>>,
 }
 
 impl<R: AsyncRuntime> Follower<R> {
@@ -41,6 +43,7 @@ impl<R: AsyncRuntime> Follower<R> {
             metrics: handles.metrics.clone(),
             status: handles.status.clone(),
             log_comparison: log_comparison.clone(),
+            rollback_guard: handles.rollback_guard.clone(),
         }
     }
 
@@ -53,7 +56,8 @@ impl<R: AsyncRuntime> Follower<R> {
         if !message.entries.is_empty() && self.is_backlogged() {
             return Err(PeerError::Backlogged);
         }
-        context.check_may_follow(Some(Duration::from_millis(message.quorum_silence_millis)))?;
+        self.rollback_guard
+            .check_may_follow(Some(Duration::from_millis(message.quorum_silence_millis)))?;
         let previous = message.prev_log_id.map(LogId::from);
         if message.pipelined && context.state().last_received != previous {
             Box::pin(self.wait_for_entry(previous)).await;
@@ -154,7 +158,7 @@ impl<R: AsyncRuntime> Follower<R> {
             last_log_id: last.last_log_id.map(LogId::from),
             last_membership: StoredMembership::try_from(membership)?,
         };
-        self.context.check_may_follow(None)?;
+        self.rollback_guard.check_may_follow(None)?;
         self.log_comparison.recover_term(&vote.into()).await;
         let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
         let result = self.raft.install_full_snapshot(vote, snapshot).await;

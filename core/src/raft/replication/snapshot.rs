@@ -28,7 +28,7 @@ use crate::backend::Chunks;
 use crate::humanize::humanize_bytes;
 use crate::platform::{TransportError, run_on_worker};
 use crate::raft::PeerError;
-use crate::raft::network::{Network, Peer};
+use crate::raft::network::Peer;
 use crate::raft::storage::snapshot::RaftSnapshot;
 use crate::raft::types::{CommittedLeaderId, Membership, TypeConfig, Vote};
 
@@ -68,7 +68,18 @@ struct ChunkAck {
     latency: Duration,
 }
 
-impl<R: AsyncRuntime> Network<R> {
+/// Sends snapshots to one member.
+pub(in crate::raft) struct SnapshotSender<R: AsyncRuntime> {
+    peer: Peer<R>,
+    /// The number of consecutive failed transfers.
+    failed_transfers: u32,
+}
+
+impl<R: AsyncRuntime> SnapshotSender<R> {
+    pub(in crate::raft) fn new(peer: Peer<R>) -> Self {
+        SnapshotSender { peer, failed_transfers: 0 }
+    }
+
     /// Sends the snapshot unless `cancel` completes first, and backs off after a failure.
     pub(in crate::raft) async fn transfer_snapshot(
         &mut self,
@@ -80,7 +91,7 @@ impl<R: AsyncRuntime> Network<R> {
         let peer = meters.peer(self.peer.id);
         let start = self.peer.context.now();
         peer.snapshots_sending.add(1);
-        let sending = Box::pin(self.peer.send_snapshot(vote, snapshot));
+        let sending = Box::pin(self.send_snapshot(vote, snapshot));
         let mut cancel = Box::pin(cancel);
         let result = match select(sending, &mut cancel).await {
             Either::Left((result, _)) => result,
@@ -107,9 +118,7 @@ impl<R: AsyncRuntime> Network<R> {
         }
         result
     }
-}
 
-impl<R: AsyncRuntime> Peer<R> {
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -121,7 +130,7 @@ impl<R: AsyncRuntime> Peer<R> {
         let first = pb::SnapshotChunk {
             // The current time serves as a transfer ID, by which the receiver distinguishes
             // transfers.
-            transfer: self.context.now().as_nanos() as u64,
+            transfer: self.peer.context.now().as_nanos() as u64,
             vote: Some(vote.into()),
             last_log_id: snapshot.meta.last_log_id.map(Into::into),
             membership: Some((&snapshot.meta.last_membership).into()),
@@ -129,18 +138,18 @@ impl<R: AsyncRuntime> Peer<R> {
         };
         // Probe first, because chunks sent to a host that is down would fail only after the long
         // chunk timeout. A member that is repairing itself responds to the probe with an error.
-        let probe_sent = self.context.now();
+        let probe_sent = self.peer.context.now();
         if let Err(error) =
-            self.call(Request::Members(pb::Members {}), self.response_timeout()).await
+            self.peer.call(Request::Members(pb::Members {}), self.response_timeout()).await
         {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         }
         let (chunk_bytes, congestion) =
-            (self.context.options.snapshot_chunk_bytes, self.context.timeouts.congestion);
-        let window = ChunkWindow::new(chunk_bytes, self.context.since(probe_sent), congestion);
+            (self.peer.context.options.snapshot_chunk_bytes, self.peer.context.timeouts.congestion);
+        let window = ChunkWindow::new(chunk_bytes, self.peer.context.since(probe_sent), congestion);
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
-        self.with_contact(|contact| contact.snapshot_index = Some(snapshot_index));
-        let remote_peer_id = format!("{:x}", self.id);
+        self.peer.with_contact(|contact| contact.snapshot_index = Some(snapshot_index));
+        let remote_peer_id = format!("{:x}", self.peer.id);
         crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
         let chunks = view.chunks_of(chunk_bytes);
         // Drop the view now, so that the database is pinned only until the last chunk is read.
@@ -197,8 +206,8 @@ impl<R: AsyncRuntime> Peer<R> {
     /// Fails once the entries after the snapshot are purged: the member would need another
     /// snapshot, and the view keeps the database from reusing space.
     async fn fail_when_obsolete<T>(&self, snapshot_index: u64) -> StreamResult<R, T> {
-        while self.context.log.first_index() <= snapshot_index + 1 {
-            R::sleep(self.context.timeouts.heartbeat).await;
+        while self.peer.context.log.first_index() <= snapshot_index + 1 {
+            R::sleep(self.peer.context.timeouts.heartbeat).await;
         }
         Err(network_error("the log no longer has the entries after the snapshot"))
     }
@@ -206,22 +215,26 @@ impl<R: AsyncRuntime> Peer<R> {
     /// Reads the next chunk, and returns it with the remaining chunks.
     async fn read_chunk(&self, mut chunks: Chunks) -> StreamResult<R, Option<(Bytes, Chunks)>> {
         let read = move || Ok(chunks.next().transpose()?.map(|data| (data, chunks)));
-        let read = run_on_worker(&self.context.host.snapshot_reader, read).await;
+        let read = run_on_worker(&self.peer.context.host.snapshot_reader, read).await;
         read.map_err(|fatal| {
             let error = network_error(&fatal.to_string());
-            (self.context.host.on_corruption)(fatal);
+            (self.peer.context.host.on_corruption)(fatal);
             error
         })
     }
 
     /// Prepares a transmission of `chunk`. The chunk is sent when its attempt is first polled.
     fn transmit(&self, chunk: pb::SnapshotChunk) -> InFlightChunk {
-        let (peer, request) = (self.clone(), Request::Snapshot(chunk.clone()));
+        let (peer, request) = (self.peer.clone(), Request::Snapshot(chunk.clone()));
         let attempt = async move {
             let response = peer.call_raw(request, CHUNK_TIMEOUT).await;
             SendAttempt { response, completed_at: peer.context.now() }
         };
-        InFlightChunk { chunk, sent_at: self.context.now(), attempt: maybe_done(attempt.boxed()) }
+        InFlightChunk {
+            chunk,
+            sent_at: self.peer.context.now(),
+            attempt: maybe_done(attempt.boxed()),
+        }
     }
 
     /// Retransmits the oldest chunk until the member has accepted it.
@@ -230,12 +243,12 @@ impl<R: AsyncRuntime> Peer<R> {
         mut oldest: InFlightChunk,
         load: u64,
     ) -> StreamResult<R, ChunkAck> {
-        let (sent, mut heard) = (oldest.sent_at, self.context.now());
+        let (sent, mut heard) = (oldest.sent_at, self.peer.context.now());
         // A chunk that failed together with an earlier one has already waited, so skip its first
         // delay.
         let mut pauses = !matches!(oldest.attempt, MaybeDone::Done(_));
         loop {
-            self.with_contact(|contact| contact.record_load(Duration::ZERO, load as usize));
+            self.peer.with_contact(|contact| contact.record_load(Duration::ZERO, load as usize));
             let SendAttempt { response, completed_at } = self.await_response(&mut oldest).await;
             match response {
                 Ok(Response::Snapshot(pb::SnapshotResponse {
@@ -250,7 +263,7 @@ impl<R: AsyncRuntime> Peer<R> {
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>
                 {
-                    heard = self.context.now();
+                    heard = self.peer.context.now();
                 }
                 Ok(Response::Error(status)) => {
                     return Err(streaming_error(TransportError::Broken(status.message)));
@@ -261,7 +274,7 @@ impl<R: AsyncRuntime> Peer<R> {
                 {
                     return Err(streaming_error(error));
                 }
-                Err(error) if self.context.since(heard) > UNRESPONSIVE_TIMEOUT => {
+                Err(error) if self.peer.context.since(heard) > UNRESPONSIVE_TIMEOUT => {
                     return Err(streaming_error(error));
                 }
                 Err(_) => {}
@@ -284,8 +297,11 @@ impl<R: AsyncRuntime> Peer<R> {
             loop {
                 R::sleep(due).await;
                 let copy = Request::Snapshot(pb::SnapshotChunk { again: true, ..chunk.clone() });
-                if let Ok(reply) = self.call(copy, due).await {
-                    return SendAttempt { response: Ok(reply), completed_at: self.context.now() };
+                if let Ok(reply) = self.peer.call(copy, due).await {
+                    return SendAttempt {
+                        response: Ok(reply),
+                        completed_at: self.peer.context.now(),
+                    };
                 }
             }
         });
@@ -298,8 +314,8 @@ impl<R: AsyncRuntime> Peer<R> {
 
     /// The time after which the response to a small request counts as lost.
     fn response_timeout(&self) -> Duration {
-        let round_trip = self.with_contact(|contact| contact.round_trip);
-        self.context.timeouts.response.max(round_trip * 2)
+        let round_trip = self.peer.with_contact(|contact| contact.round_trip);
+        self.peer.context.timeouts.response.max(round_trip * 2)
     }
 }
 

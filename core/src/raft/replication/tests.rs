@@ -22,6 +22,7 @@ use crate::platform::step::{Executor, StepRuntime};
 use crate::platform::{Clock, MemoryDisk, PeerTarget, Transport, TransportError};
 use crate::raft::ConsensusOptions;
 use crate::raft::context::{ConsensusHost, Context};
+use crate::raft::election::rollback_guard::RollbackGuard;
 use crate::raft::network::{Network, NetworkFactory};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, ProposedCommand, TypeConfig, Vote};
 use crate::trace::Trace;
@@ -101,7 +102,9 @@ fn count_requests<F: Future<Output = ()>>(
         clock: Clock::new(move || clock.now()),
     };
     let context = Context::new(host, options, model.log.clone()).unwrap();
-    let mut factory = NetworkFactory(Arc::new(context));
+    let context = Arc::new(context);
+    let rollback_guard = Arc::new(RollbackGuard::new(&context));
+    let mut factory = NetworkFactory { context, rollback_guard };
     let node = EmptyNode::default();
     let client = RaftNetworkFactory::<Config>::new_client(&mut factory, 2, &node);
     let mut work = Box::pin(work(client.now_or_never().expect("it is made at once")));

@@ -21,7 +21,7 @@ pub fn has_other_voters(log: &LogStore, backend: &Backend, own_id: u64) -> Resul
     let (applied, stored) = load_applied(backend)?;
     let has_other = |membership: &Membership| membership.voter_ids().any(|id| id != own_id);
     let mut found = has_other(stored.membership());
-    log.visit_from(applied.map_or(0, |id| id.index + 1), &mut |entry| {
+    log.reader().visit_from(applied.map_or(0, |id| id.index + 1), &mut |entry| {
         found |= matches!(&entry.payload, EntryPayload::Membership(it) if has_other(it));
     })?;
     Ok(found)

@@ -32,6 +32,7 @@ mod cache;
 mod check;
 mod drain;
 mod end_file;
+mod end_file_updater;
 mod index;
 pub mod inherited;
 mod metrics;
@@ -66,13 +67,15 @@ pub(crate) use check::is_blank_log;
 pub use check::{CheckedLog, DurableEnd, check_database};
 pub use end_file::LOG_END_FILE;
 pub(crate) use end_file::is_copied_log;
+use end_file_updater::EndFileUpdater;
 use index::EntryIndex;
 use metrics::LogCounters;
 pub use metrics::LogMetrics;
-pub use read::EntryReader;
+pub use read::{EntryReader, LogReader};
 pub use record::LogOwner;
 pub(in crate::raft) use record::entry_bytes;
 pub(crate) use repair::{IntactLog, StoppedLog};
+use trace_events::LogTracer;
 use writer::{LogRequest, LogWriter};
 
 /// The configuration of the raft log. Sizes are in bytes.
@@ -237,6 +240,18 @@ impl LogStore {
             options,
         };
         Ok(LogStore { shared: Arc::new(shared) })
+    }
+
+    pub fn reader(&self) -> LogReader<'_> {
+        LogReader { shared: &self.shared }
+    }
+
+    pub(crate) fn end_file(&self) -> EndFileUpdater<'_> {
+        EndFileUpdater { shared: &self.shared }
+    }
+
+    pub(crate) fn tracer(&self) -> LogTracer<'_> {
+        LogTracer { shared: &self.shared }
     }
 
     /// Whether the log never had an entry.

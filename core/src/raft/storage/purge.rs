@@ -34,7 +34,7 @@ pub(in crate::raft) struct PurgePlan {
     pub overdue_before: u64,
 }
 
-/// Triggers Raft snapshots, and purges the entries that nobody needs.
+/// Triggers Raft snapshots, and purges the entries that no member or backup needs.
 pub(in crate::raft) struct LogPurger<R: AsyncRuntime> {
     raft: Openraft<R>,
     context: Arc<Context<R>>,

@@ -191,7 +191,7 @@ fn replay_log(
     let mut uncommitted = Vec::new();
     loop {
         let next = applied.map_or(0, |id| id.index + 1) + uncommitted.len() as u64;
-        let entries = log.read(next.., BATCH_BYTES);
+        let entries = log.reader().read(next.., BATCH_BYTES);
         let entries = entries.map_err(|source| Fatal::Io {
             action: "read",
             file: "the log".into(),

@@ -65,7 +65,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for RaftLog<R> {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.read(range, usize::MAX)
+        self.reader().read(range, usize::MAX)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for RaftLog<R> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read_for_replication(start..end).await
+        self.reader().read_for_replication(start..end).await
     }
 }
 
@@ -121,7 +121,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for RaftLog<R> {
                 last: last.log_id.index,
                 term: last.log_id.leader_id.term,
             });
-            self.trace_appended(&entries);
+            self.tracer().appended(&entries);
         }
         self.submit(Box::new(|result| callback.io_completed(result)), |state| state.append(entries))
     }

@@ -15,14 +15,16 @@ use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 
 use super::record::{decode_entry, entry_bytes};
-use super::{LogStore, State};
+use super::{LogShared, LogStore, State};
 use crate::api::coraclepb as pb;
 use crate::error::Fatal;
 use crate::platform::run_on_worker;
+use crate::raft::storage::state_machine::describe;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
+use crate::trace::{Change, first_write_of_txn};
 use crate::wal::{LocatedRecord, Segments};
 
-/// A callback for [`LogStore::read`], through which the state machine reads entries.
+/// A callback for [`LogReader::read`], through which the state machine reads entries.
 pub type EntryReader = Arc<dyn Fn(Range<u64>, usize) -> io::Result<Vec<Entry>> + Send + Sync>;
 
 /// Where an entry is read from.
@@ -82,7 +84,12 @@ impl State {
     }
 }
 
-impl LogStore {
+/// Reads the entries of a log.
+pub struct LogReader<'a> {
+    pub(super) shared: &'a Arc<LogShared>,
+}
+
+impl LogReader<'_> {
     /// The entries in `range` that the log has. Stops once they have `limit` bytes, but returns at
     /// least one if there is one.
     pub(in crate::raft) fn read(
@@ -97,7 +104,7 @@ impl LogStore {
     /// they are cached. Reading gigabytes for a member that catches up would otherwise block the
     /// node's thread on the disk.
     pub(super) async fn read_for_replication(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let shared = &self.shared;
+        let shared = self.shared;
         let sources =
             shared.state.lock().locate(&shared.segments, range, shared.options.read_bytes);
         let sources = sources.map_err(|fatal| shared.fail(fatal))?;
@@ -112,8 +119,8 @@ impl LogStore {
 
     /// The function with which the state machine reads the entries that it applies.
     pub fn entry_reader(&self) -> EntryReader {
-        let log = self.clone();
-        Arc::new(move |range, limit| log.read(range, limit))
+        let shared = self.shared.clone();
+        Arc::new(move |range, limit| LogReader { shared: &shared }.read(range, limit))
     }
 
     /// Returns the encoded command of each of the first entries in `range`, or empty bytes for an
@@ -172,7 +179,7 @@ impl LogStore {
         (current == Some(vote) && follows).then_some((previous, entries))
     }
 
-    /// As [`LogStore::read`]; also returns the vote at that time.
+    /// As [`LogReader::read`]; also returns the vote at that time.
     fn read_with_vote(
         &self,
         range: Range<u64>,
@@ -193,6 +200,20 @@ impl LogStore {
         let sources = self.shared.state.lock().locate(&self.shared.segments, range, usize::MAX);
         sources.into_iter().flatten().map_while(|source| source.read().ok()).collect()
     }
+
+    /// Describes the last `count` entries: the index, term and content of each and, for a
+    /// transaction, its first write.
+    pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
+        let next = self.shared.state.lock().index.next_index();
+        let described = |entry: Entry| {
+            let write = match &entry.payload {
+                EntryPayload::Normal(command) => first_write_of_txn(command.0.clone()),
+                _ => None,
+            };
+            (entry.log_id.index, entry.log_id.leader_id.term, describe(&entry.payload).0, write)
+        };
+        self.peek(next.saturating_sub(count)..next).into_iter().map(described).collect()
+    }
 }
 
 /// The log IDs in `range`, each as an entry without a payload.
@@ -200,7 +221,7 @@ impl LogStore {
 /// openraft calls this only for committed entries. It buffers the whole range, and up to 1,024
 /// further entries, before the state machine applies them, with no limit on bytes. With payloads,
 /// that buffer could take gigabytes on a member whose apply lags. So the state machine reads the
-/// payloads itself, with [`LogStore::entry_reader`].
+/// payloads itself, with [`LogReader::entry_reader`].
 pub(super) fn entries_stream(
     log: &LogStore,
     range: Range<u64>,
@@ -219,7 +240,7 @@ pub(super) fn leader_bounded_stream<R: AsyncRuntime>(
 ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig<R>>> + Send {
     let limit = log.shared.options.read_bytes;
     stream::iter(ChunkedEntries::new(&range, move |range| {
-        let (vote, entries) = log.read_with_vote(range, limit)?;
+        let (vote, entries) = log.reader().read_with_vote(range, limit)?;
         match vote {
             Some(vote) if vote.committed && vote.leader_id == leader => Ok(entries),
             _ => Err(LeaderBoundedStreamError::from(LeaderChanged::new(leader, vote))),

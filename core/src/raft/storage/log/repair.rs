@@ -17,40 +17,6 @@ use crate::raft::types::{LogId, NO_MEMBER, Vote};
 use crate::wal::{self, Segments, Wal, WalOptions};
 
 impl LogStore {
-    /// Starts maintaining the [`EndFile`]. `is_copy` is recorded until [`LogStore::forget_copy`].
-    pub(crate) fn enable_end_file(&self, is_copy: bool) -> Result<(), Fatal> {
-        let mut file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
-        file.is_copy = is_copy;
-        let mut writer = self.shared.writer.lock();
-        writer.end_file = Some(file);
-        writer.renew_end_file()
-    }
-
-    /// Removes the evidence of lost records, from a log that maintains no [`EndFile`].
-    pub(crate) fn remove_end_file(&self) -> Result<(), Fatal> {
-        EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner).remove()
-    }
-
-    /// Records that the member no longer lacks what its copied directory may have missed.
-    pub(crate) async fn forget_copy(&self) -> Result<(), Fatal> {
-        let shared = self.shared.clone();
-        let forget = move || {
-            let mut writer = shared.writer.lock();
-            writer.end_file.iter_mut().for_each(|file| file.is_copy = false);
-            writer.record_end(true)
-        };
-        run_on_worker(&self.shared.host.worker, forget).await
-    }
-
-    /// Makes all copies of the directory that were taken so far recognisable. Called at shutdown.
-    pub(crate) async fn renew_end_file(&self) -> Result<(), Fatal> {
-        if !self.shared.host.disk.has_file_identities() {
-            return Ok(());
-        }
-        let shared = self.shared.clone();
-        run_on_worker(&self.shared.host.worker, move || shared.writer.lock().renew_end_file()).await
-    }
-
     /// Makes the log name the owner in its options, if it still has a former cluster ID.
     pub(crate) async fn adopt_owner(&self) -> Result<(), Fatal> {
         let owner = self.shared.options.owner;
@@ -77,17 +43,6 @@ impl LogStore {
     pub(crate) async fn rotate(&self) -> Option<u64> {
         let former = self.shared.segments.newest();
         self.submit_and_wait(|_| Ok(LogRequest::Rotate)).await.ok().map(|()| former)
-    }
-
-    /// Writes the [`EndFile`] again when the log is next idle, in case it is corrupt or deleted.
-    pub(crate) fn rewrite_end_file(&self) {
-        let shared = self.shared.clone();
-        self.shared.host.worker.submit(Box::new(move || {
-            let mut writer = shared.writer.lock();
-            if let Err(fatal) = writer.record_end(true) {
-                shared.fail(fatal);
-            }
-        }));
     }
 }
 

@@ -168,7 +168,7 @@ fn read_ahead_entries_have_no_payload() {
     let read: Vec<_> = read.map(Result::unwrap).collect().now_or_never().unwrap();
     let without_payload = |entry| Entry { payload: EntryPayload::Blank, ..entry };
     assert_eq!(read, Vec::from_iter(entry_range(1, 3..100).into_iter().map(without_payload)));
-    assert_eq!(log.entry_reader()(3..90, usize::MAX).unwrap(), entry_range(1, 3..90));
+    assert_eq!(log.reader().entry_reader()(3..90, usize::MAX).unwrap(), entry_range(1, 3..90));
 }
 
 #[test]

@@ -1,18 +1,24 @@
 //! Traces which entries the log contains, for hosts that display logs.
 
-use openraft::EntryPayload;
+use std::sync::Arc;
 
 use super::super::state_machine::describe;
-use super::LogStore;
+use super::LogShared;
+use super::read::LogReader;
 use crate::raft::types::{Entry, LogId};
-use crate::trace::{Change, Event, Note, Trace, first_write_of_txn};
+use crate::trace::{Event, Note, Trace};
 
 /// When a log is opened, the contents of this many entries at its end are traced.
 const ENTRIES_TRACED_ON_OPEN: u64 = 200;
 
-impl LogStore {
+/// Reports a log's entries to the host's trace.
+pub(crate) struct LogTracer<'a> {
+    pub(super) shared: &'a Arc<LogShared>,
+}
+
+impl LogTracer<'_> {
     /// Traces the contents of a log that was just opened.
-    pub(crate) fn trace_opened(&self) {
+    pub(crate) fn opened(&self) {
         let trace = &self.shared.host.trace;
         if !trace.is_enabled() {
             return;
@@ -28,28 +34,15 @@ impl LogStore {
         if let Some(last) = next.checked_sub(1) {
             trace.emit(|| Event::Note(Note::LogDurable { last }));
         }
-        for entry in self.peek(next.saturating_sub(ENTRIES_TRACED_ON_OPEN)..next) {
+        let reader = LogReader { shared: self.shared };
+        for entry in reader.peek(next.saturating_sub(ENTRIES_TRACED_ON_OPEN)..next) {
             trace_entry(trace, &entry);
         }
     }
 
-    /// Describes the last `count` entries: the index, term and content of each and, for a
-    /// transaction, its first write.
-    pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
-        let next = self.shared.state.lock().index.next_index();
-        let described = |entry: Entry| {
-            let write = match &entry.payload {
-                EntryPayload::Normal(command) => first_write_of_txn(command.0.clone()),
-                _ => None,
-            };
-            (entry.log_id.index, entry.log_id.leader_id.term, describe(&entry.payload).0, write)
-        };
-        self.peek(next.saturating_sub(count)..next).into_iter().map(described).collect()
-    }
-
     /// Traces appended entries. Their contents are traced only by the leader that created them,
     /// because they are the same on all members.
-    pub(super) fn trace_appended(&self, entries: &[Entry]) {
+    pub(super) fn appended(&self, entries: &[Entry]) {
         let trace = &self.shared.host.trace;
         if !trace.is_enabled() {
             return;
