@@ -1,8 +1,11 @@
 // Fills the placeholder of index.html while the program loads: the layout, the text and the nodes
 // of the address. The program replaces all of it (web/src/app/mod.rs).
 
+import { FACES, LAYOUTS, NATURAL, TERMINAL_ICON } from "./first-layouts.js";
+
 /** @typedef {{ plain?: string, element?: [string, Piece[]], link?: [string, Piece[]] }} Piece */
 /** @typedef {{ id: string, title: string, text: Piece[], task: { setup: string, symbols?: string[] } }} Step */
+/** @typedef {{ kind: "story" | "lesson", count: number, isFirstStop?: boolean }} Picture */
 
 /** The name of the story, which has a layout of its own. */
 const STORY = "raft";
@@ -47,43 +50,37 @@ const formatted = (pieces) =>
 /** @type {(x: number, y: number, content: string) => string} */
 const at = (x, y, content) => `<g transform="translate(${x} ${y})">${content}</g>`;
 
-/** @type {(number: number, radius: number) => string} */
-const node = (number, radius) =>
+/** @type {(radius: number, number: number) => string} */
+const node = (radius, number) =>
   `<circle class="first-node" r="${radius}" />
-  <text class="node-number" font-size="${Math.max(13, radius * 0.71)}">${number}</text>`;
+  <text class="node-number" font-size="${FACES[radius][0]}">${number}</text>`;
 
-/**
- * The first moment of the story, at the places that web/src/cluster_view/layout/arrangement.rs chooses.
- * @type {(width: number, height: number) => string}
- */
-function firstStop(width, height) {
-  const radius = Math.min(38, Math.max(14, Math.min(width, height) / 6));
-  const x = width / 2 + (width >= 330 ? 85 : 0);
-  const you = `<g class="client"><rect x="-28" y="-17" width="56" height="34" rx="9" />
-    <text class="client-name">you</text></g>`;
-  // The texts stand where web/src/cluster_view/components/node.rs puts those of a node with a value.
-  const empty = `<circle class="first-node" r="${radius}" />
-    <text class="node-number" y="${-radius * 0.15 - 4}" font-size="${Math.max(14, radius * 0.58)}">1</text>
-    <text class="node-value is-empty" y="${radius * 0.3 + 1.5}">empty</text>`;
-  return at(Math.max(101, x - 170), height / 2, you) + at(x, height / 2, radius < 20 ? node(1, radius) : empty);
+/** The story's first node, which says that it has no value yet. @type {typeof node} */
+function emptyNode(radius, number) {
+  const [, size, numberY, valueY] = FACES[radius];
+  if (!size) return node(radius, number);
+  return `<circle class="first-node" r="${radius}" />
+    <text class="node-number" y="${numberY}" font-size="${size}">${number}</text>
+    <text class="node-value is-empty" y="${valueY}">empty</text>`;
 }
 
 /**
- * Nodes on a circle, with the room for labels that web/src/cluster_view/layout/arrangement.rs leaves around three.
- * @type {(width: number, height: number, count: number) => string}
+ * Draws a picture at the places that the program will choose; nothing if `LAYOUTS` lacks it.
+ * @type {(picture: Picture, width: number, height: number) => string}
  */
-function ring(width, height, count) {
-  const lowest = count % 2 ? Math.cos(Math.PI / count) : 1;
-  const reachFor = (/** @type {number} */ radius) =>
-    Math.min((height - 2 * (radius + 52)) / (1 + lowest), width / 2 - radius - 20, 4.62 * radius);
-  const radius = [38, 32, 27, 24, 20].find((it) => reachFor(it) >= 3.47 * it) ?? 17;
-  const reach = count === 1 ? 0 : Math.max(reachFor(radius), Math.min(width, height) / 3);
-  const middle = (height + reach * (1 - lowest)) / 2;
-  const place = (/** @type {number} */ index) => {
-    const angle = (2 * Math.PI * index) / count;
-    return at(width / 2 + reach * Math.sin(angle), middle - reach * Math.cos(angle), node(index + 1, radius));
-  };
-  return Array.from({ length: count }, (_, index) => place(index)).join("");
+function ring({ kind, count, isFirstStop }, width, height) {
+  const { corners, span, frames } = LAYOUTS[`${kind} ${count}`] ?? {};
+  if (!frames) return "";
+  const frame = frames.findLast(([x, y]) => x <= Math.round(width) && y <= Math.round(height)) ?? frames[0];
+  const [, , radius, reachMax, paddingX, paddingY, shiftX, shiftY, fraction, offset] = frame;
+  const reach = Math.max(0, Math.min(reachMax, (width - paddingX) / span[0], (height - paddingY) / span[1]));
+  const shape = isFirstStop ? emptyNode : node;
+  const nodes = corners.map(([x, y], index) =>
+    at(width / 2 + shiftX + reach * x, height / 2 + shiftY + reach * y, shape(radius, index + 1)),
+  );
+  const you = `<g class="client">${TERMINAL_ICON}<text class="client-name">you</text></g>`;
+  const hasTerminal = isFirstStop && offset !== undefined;
+  return (hasTerminal ? at(fraction * width + offset, height / 2, you) : "") + nodes.join("");
 }
 
 /** Shows the table of logs with this number of empty rows, or none. @type {(count: number) => void} */
@@ -95,8 +92,8 @@ function showLogs(count) {
   find(".logs tbody").innerHTML = Array.from({ length: count }, (_, index) => row(index)).join("");
 }
 
-/** @type {(width: number, height: number) => string} */
-let picture = (width, height) => ring(width, height, 3);
+/** The front page has the layout of a story. @type {Picture} */
+let picture = { kind: "story", count: 3 };
 
 function draw() {
   if (!page.isConnected) return;
@@ -104,9 +101,9 @@ function draw() {
   // The limit is that of web/src/cluster_view/components/log_table/columns.rs.
   find(".log-table").classList.toggle("is-narrow", find(".log-area").clientWidth < 24 * rem);
   const { width, height } = find(".stage-area").getBoundingClientRect();
-  const zoom = Math.max(1, rem / 16, Math.min(width / 520, height / 400));
+  const zoom = Math.max(1, rem / 16, Math.min(width / NATURAL.width, height / NATURAL.height));
   find(".skeleton").setAttribute("viewBox", `0 0 ${width / zoom} ${height / zoom}`);
-  find(".skeleton").innerHTML = picture(width / zoom, height / zoom);
+  find(".skeleton").innerHTML = ring(picture, width / zoom, height / zoom);
 }
 
 /** @type {(name: string, id: string | null) => Promise<void>} */
@@ -131,7 +128,7 @@ async function showStep(name, id) {
   const symbols = steps.slice(0, index + 1).findLast(({ task }) => task.symbols)?.task.symbols;
   showLogs(name === STORY && symbols?.includes("logs") ? nodes : 0);
   const isFirstStop = name === STORY && index === 0;
-  picture = isFirstStop ? firstStop : (width, height) => ring(width, height, nodes);
+  picture = { kind: name === STORY ? "story" : "lesson", count: nodes, isFirstStop };
   // Elsewhere, only the number of the nodes is known, and not their state.
   find(".skeleton").style.opacity = isFirstStop ? "1" : "0.3";
   draw();
@@ -153,7 +150,7 @@ function show() {
   page.className = `page is-focused ${layout(asked)}`;
   showLogs(page.matches(".has-tour") ? 3 : 0);
   if (!/^[a-z-]+$/.test(asked.get("lesson") ?? "")) return;
-  picture = () => "";
+  picture = { kind: "lesson", count: 0 };
   // The program explains why a lesson cannot be loaded.
   showStep(asked.get("lesson"), asked.get("step")).catch(() => {});
 }

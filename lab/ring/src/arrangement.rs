@@ -2,12 +2,15 @@
 //!
 //! Nodes are on a circle in numerical order, with their labels outside it. Clients take the free
 //! space at the edges. The layout is the first one in [`SIZES`] in which nothing overlaps, so that
-//! it fills phones and projectors alike. `www/first-picture.js` duplicates part of this.
+//! it fills phones and projectors alike.
 
 use std::f64::consts::{PI, TAU};
+use std::ops::Range;
 
+use crate::circle::{Circle, Rotation};
 use crate::geometry::{
-    ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, RequestSpace, SMALL_RADIUS,
+    ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, RequestSpace, RingFit,
+    SMALL_RADIUS,
 };
 use crate::partition_line;
 use crate::plane::{Point, Rect, Viewport};
@@ -29,8 +32,8 @@ const SIZES: [(f64, LabelDetail); 12] = [
     (11.0, LabelDetail::None),
 ];
 /// The picture is scaled up if the available space is wider and taller than this.
-const NATURAL_WIDTH: f64 = 520.0;
-const NATURAL_HEIGHT: f64 = 400.0;
+pub const NATURAL_WIDTH: f64 = 520.0;
+pub const NATURAL_HEIGHT: f64 = 400.0;
 /// The height of a row of nodes.
 const ROW_HEIGHT: f64 = 46.0;
 const MARGIN: f64 = 2.0;
@@ -208,7 +211,7 @@ impl Geometry {
     fn arrange(&mut self, sides: LabelSides) -> bool {
         let count = self.plan.nodes.len();
         let slot = |(index, node): (usize, &NodeNumber)| {
-            let at = direction(index, count);
+            let at = Rotation::Compact.direction(index, count);
             NodeSlot { node: *node, at, side: self.label_side(at, sides), tally_area: None }
         };
         self.node_slots = self.plan.nodes.iter().enumerate().map(slot).collect();
@@ -283,12 +286,20 @@ impl Geometry {
         let (across, down): (Vec<_>, Vec<_>) = self.node_slots.iter().map(extents).unzip();
         let chord = 2.0 * (PI / self.node_slots.len().max(2) as f64).sin();
         let radius = max_radius(&across, self.width).min(max_radius(&down, self.height));
-        let radius = radius.min(radii * self.radius / chord).max(10.0);
-        let x = centre(&across, radius, self.width);
-        let y = centre(&down, radius, self.height);
+        let radius_max = radii * self.radius / chord;
+        let radius = radius.min(radius_max).max(10.0);
+        let (across, down) = (bounds(&across, radius), bounds(&down, radius));
+        let centre = Point {
+            x: (self.width - across.start - across.end) / 2.0,
+            y: (self.height - down.start - down.end) / 2.0,
+        };
+        let circle = Circle { centre, radius };
         for slot in &mut self.node_slots {
-            slot.at = Point { x: x + radius * slot.at.x, y: y + radius * slot.at.y };
+            slot.at = circle.point(slot.at);
         }
+        let length = |bounds: Range<f64>| bounds.end - bounds.start + 2.0 * MARGIN;
+        self.fit =
+            Some(RingFit { circle, radius_max, width: length(across), height: length(down) });
         radius * chord
     }
 
@@ -353,17 +364,6 @@ impl Geometry {
     }
 }
 
-/// A node's position on the unit circle.
-fn direction(index: usize, count: usize) -> Point {
-    // Two nodes are side by side, and four are a square; otherwise the first one is at the top.
-    let start = match count {
-        2 => 0.5,
-        4 => -0.375,
-        _ => -0.25,
-    };
-    Point::default().moved_towards((start + index as f64 / count as f64) * TAU, 1.0)
-}
-
 /// A node projected onto one axis: its direction, and the bounds of its shape and label relative to
 /// its centre.
 struct AxisExtent {
@@ -382,12 +382,11 @@ fn max_radius(extents: &[AxisExtent], room: f64) -> f64 {
     limits.fold(f64::MAX, f64::min)
 }
 
-/// The coordinate of the ring's centre that centres the picture within the length `room` along one
-/// axis.
-fn centre(extents: &[AxisExtent], radius: f64, room: f64) -> f64 {
+/// The bounds of all nodes and labels along one axis, relative to the ring's centre.
+fn bounds(extents: &[AxisExtent], radius: f64) -> Range<f64> {
     let low = extents.iter().map(|it| it.direction * radius + it.low).fold(0.0, f64::min);
     let high = extents.iter().map(|it| it.direction * radius + it.high).fold(0.0, f64::max);
-    (room - low - high) / 2.0
+    low..high
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::f64::consts::TAU;
 
+use crate::circle::Circle;
 use crate::partition_line::PartitionLine;
 use crate::plane::{Point, Rect, Viewport};
 use crate::{CLIENT, NodeNumber};
@@ -90,6 +91,17 @@ pub struct ClientSlot {
     pub has_details: bool,
 }
 
+/// How a ring of nodes was scaled to its picture.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RingFit {
+    pub circle: Circle,
+    /// The radius beyond which the circle does not grow, however large the picture is.
+    pub radius_max: f64,
+    /// The size of the nodes with their labels and a margin.
+    pub width: f64,
+    pub height: f64,
+}
+
 /// The layout of the cluster picture. All lengths are in units of `zoom` CSS pixels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Geometry {
@@ -103,6 +115,8 @@ pub struct Geometry {
     /// The radius of a partition group's shading around a node. It does not touch the next node's
     /// shading.
     pub shade_radius: f64,
+    /// `None` for a row, and for a single node.
+    pub fit: Option<RingFit>,
     pub node_slots: Vec<NodeSlot>,
     /// The terminal and the other clients.
     pub client_slots: Vec<ClientSlot>,
@@ -224,8 +238,7 @@ impl Geometry {
     /// it does.
     pub fn partition_crossing(&self, start: Point, end: Point) -> Option<f64> {
         let cut = self.partition_line?;
-        let [before, after] = [start, end].map(|point| point.offset_from(cut.start, cut.end));
-        (before * after < 0.0).then(|| before / (before - after))
+        start.crossing(end, [cut.start, cut.end])
     }
 
     /// The free area nearest to `wanted` that covers no node, no label and none of the `others`, if

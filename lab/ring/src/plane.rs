@@ -1,5 +1,7 @@
 //! Points, rectangles and viewports.
 
+use std::fmt;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Point {
     pub x: f64,
@@ -31,9 +33,25 @@ impl Point {
         self.offset_from(start, end) > 0.0
     }
 
+    /// The fraction of the way to `other` at which it crosses the line through two points, if it
+    /// does.
+    pub fn crossing(self, other: Point, [start, end]: [Point; 2]) -> Option<f64> {
+        let [before, after] = [self, other].map(|point| point.offset_from(start, end));
+        (before * after < 0.0).then(|| before / (before - after))
+    }
+
     /// Interpolates linearly: the point at the fraction `part` of the way to `other`.
     pub fn lerp(self, other: Point, part: f64) -> Point {
         Point { x: self.x + (other.x - self.x) * part, y: self.y + (other.y - self.y) * part }
+    }
+}
+
+/// Writes the coordinates as SVG's paths and transforms take them, with the formatter's precision.
+impl fmt::Display for Point {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.x.fmt(out)?;
+        out.write_str(" ")?;
+        self.y.fmt(out)
     }
 }
 

@@ -1,51 +1,19 @@
 //! Draws the nodes, links and messages of a question's still image as SVG.
 
-use std::f64::consts::TAU;
-use std::fmt;
-
 use coracle_lessons::question::still::{Message, Node, Status, Still};
+use coracle_ring::circle::{Circle, Rotation};
+use coracle_ring::plane::Point;
 
 use super::html::{escape, term_class};
 
 const WIDTH: f64 = 504.0;
-const CENTRE: Point = Point { x: WIDTH / 2.0, y: 228.0 };
-const RADIUS: f64 = 146.0;
+const CIRCLE: Circle = Circle { centre: Point { x: WIDTH / 2.0, y: 228.0 }, radius: 146.0 };
 /// The length of the longest value that fits inside a node.
 const VALUE_CHARS_MAX: usize = 7;
 const REPLICA_BADGE_WIDTH: f64 = 116.0;
 /// The maximum length of an entry label that fits in the replica count badge, next to its dots.
 const REPLICA_BADGE_CHARS_MAX: usize = 4;
 const LEADER_CROWN_SVG: &str = r#"<path class="crown" d="M-15-5l-1-7 4 3 3-5 3 5 4-3-1 7z"/>"#;
-
-#[derive(Clone, Copy)]
-struct Point {
-    x: f64,
-    y: f64,
-}
-
-impl fmt::Display for Point {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{:.0} {:.0}", self.x, self.y)
-    }
-}
-
-impl Point {
-    fn lerp(self, other: Point, fraction: f64) -> Point {
-        Point {
-            x: self.x + (other.x - self.x) * fraction,
-            y: self.y + (other.y - self.y) * fraction,
-        }
-    }
-
-    fn distance(self, other: Point) -> f64 {
-        (self.x - other.x).hypot(self.y - other.y)
-    }
-
-    /// A value proportional to this point's signed distance from the line through `a` and `b`.
-    fn side_of_line(self, [a, b]: [Point; 2]) -> f64 {
-        (b.x - a.x) * (self.y - a.y) - (b.y - a.y) * (self.x - a.x)
-    }
-}
 
 struct Ring<'a>(&'a Still);
 
@@ -69,8 +37,7 @@ pub(super) fn are_partitioned(still: &Still, pair: [usize; 2]) -> bool {
 
 impl Ring<'_> {
     fn node_position(&self, at: usize) -> Point {
-        let (sine, cosine) = (TAU * at as f64 / self.0.nodes.len() as f64).sin_cos();
-        Point { x: CENTRE.x + RADIUS * sine, y: CENTRE.y - RADIUS * cosine }
+        CIRCLE.point(Rotation::FirstAtTop.direction(at, self.0.nodes.len()))
     }
 
     fn pairs(&self) -> impl Iterator<Item = [usize; 2]> + use<> {
@@ -92,22 +59,21 @@ impl Ring<'_> {
         let middles = edges.map(|[a, b]| self.node_position(a).lerp(self.node_position(b), 0.5));
         let line: [Point; 2] = middles.collect::<Vec<_>>().try_into().ok()?;
         let crosses = |[a, b]: [usize; 2]| {
-            self.node_position(a).side_of_line(line) * self.node_position(b).side_of_line(line)
-                < 0.0
+            self.node_position(a).crossing(self.node_position(b), line).is_some()
         };
         self.pairs().all(|pair| crosses(pair) == self.is_link_down(pair)).then_some(line)
     }
 
     /// Shades each side of a partition.
     fn draw_groups(&self) -> String {
-        let Some(line) = self.partition_line() else { return String::new() };
-        let group = |character: f64| {
+        let Some([start, end]) = self.partition_line() else { return String::new() };
+        let group = |is_left: bool| {
             let places = (0..self.0.nodes.len()).map(|at| self.node_position(at));
-            let corners = places.filter(|point| point.side_of_line(line) * character > 0.0);
-            let corners: Vec<_> = corners.map(|point| point.to_string()).collect();
+            let corners = places.filter(|point| point.is_left_of(start, end) == is_left);
+            let corners: Vec<_> = corners.map(|point| format!("{point:.0}")).collect();
             format!(r#"<path class="group" d="M{}z"/>"#, corners.join("L"))
         };
-        group(1.0) + &group(-1.0)
+        group(false) + &group(true)
     }
 
     fn draw_link(&self, pair: [usize; 2], partition: Option<[Point; 2]>) -> String {
@@ -119,16 +85,15 @@ impl Ring<'_> {
             () if leads.contains(&true) => "link used",
             () => "link",
         };
-        let path = |a: Point, b: Point| format!(r#"<path class="{class}" d="M{a}L{b}"/>"#);
-        let cross = |at: Point| format!(r#"<path class="lost" d="M{at}m-4-4l8 8m0-8l-8 8"/>"#);
+        let path = |a: Point, b: Point| format!(r#"<path class="{class}" d="M{a:.0}L{b:.0}"/>"#);
+        let cross = |at: Point| format!(r#"<path class="lost" d="M{at:.0}m-4-4l8 8m0-8l-8 8"/>"#);
         match partition {
             _ if !self.is_link_down(pair) => path(a, b),
             None => path(a, b) + &cross(a.lerp(b, 0.5)),
             Some(_) if !leads.contains(&true) => String::new(),
             // Draw links only from leaders, which keep sending, and end them at the partition line.
             Some(line) => {
-                let end =
-                    a.lerp(b, a.side_of_line(line) / (a.side_of_line(line) - b.side_of_line(line)));
+                let end = a.lerp(b, a.crossing(b, line).expect("the line crosses each cut link"));
                 let stub =
                     |(from, _): (Point, bool)| path(from, end.lerp(from, 9.0 / end.distance(from)));
                 let leaders = [a, b].into_iter().zip(leads).filter(|(_, leads)| *leads);
@@ -145,8 +110,8 @@ impl Ring<'_> {
             let top = if a.y < b.y { a } else { b };
             let word = Point { y: top.y - 14.0, ..top };
             format!(
-                "<path class=\"cut\" d=\"M{a}L{b}\"/>\
-                 <text class=\"cut-word\" transform=\"translate({word})\">partition</text>"
+                "<path class=\"cut\" d=\"M{a:.0}L{b:.0}\"/>\
+                 <text class=\"cut-word\" transform=\"translate({word:.0})\">partition</text>"
             )
         });
         self.pairs().map(|pair| self.draw_link(pair, partition)).chain(line).collect()
@@ -163,7 +128,7 @@ impl Ring<'_> {
             None => r#"<circle r="5"/>"#.to_owned(),
             Some(label) => {
                 let half = 4.5 * label.len() as f64 + 10.0;
-                let degrees = (to.y - from.y).atan2(to.x - from.x).to_degrees();
+                let degrees = from.heading(to).to_degrees();
                 let tip = 4.0 + if (to.y - from.y).abs() < 1.0 { half } else { 14.0 };
                 format!(
                     "<path d=\"M{tip} -5l8 5-8 5z\" transform=\"rotate({degrees:.0})\"/>\
@@ -175,7 +140,7 @@ impl Ring<'_> {
             }
         };
         let point = from.lerp(to, 0.36);
-        Some(format!(r#"<g class="message" transform="translate({point})">{shape}</g>"#))
+        Some(format!(r#"<g class="message" transform="translate({point:.0})">{shape}</g>"#))
     }
 
     /// Draws the replica count for a leader whose last entry is a write: how many nodes have stored
@@ -200,7 +165,7 @@ impl Ring<'_> {
         };
         let open = if self.0.first + column as u64 > node.commit { " open" } else { "" };
         format!(
-            "<g class=\"tally {}{open}\" transform=\"translate({})\">\
+            "<g class=\"tally {}{open}\" transform=\"translate({:.0})\">\
              <rect width=\"{REPLICA_BADGE_WIDTH}\" height=\"48\" rx=\"8\"/>\
              <text class=\"value\" x=\"12\" y=\"15\">{}</text>{}\
              <text x=\"12\" y=\"34\">{copies} of {} stored</text></g>",
@@ -216,11 +181,11 @@ impl Ring<'_> {
 /// The top left corner of a replica count badge: next to its node, outside the ring, and clear of
 /// the role label.
 fn replica_badge_corner(node: Point) -> Point {
-    let outwards = if node.x < CENTRE.x - 1.0 { -1.0 } else { 1.0 };
-    let (right, down) = ((node.x - CENTRE.x).abs() / RADIUS, (node.y - CENTRE.y) / RADIUS);
+    let outwards = if node.x < CIRCLE.centre.x - 1.0 { -1.0 } else { 1.0 };
+    let Point { x: right, y: down } = CIRCLE.direction(node);
     let (x, y) = match () {
-        () if right < 0.1 => (116.0, down * 18.0),
-        () if right < 0.7 => (106.0, 0.0),
+        () if right.abs() < 0.1 => (116.0, down * 18.0),
+        () if right.abs() < 0.7 => (106.0, 0.0),
         () if down > 0.4 => (0.0, 96.0),
         () => (40.0, -72.0),
     };
@@ -241,7 +206,7 @@ fn draw_node(node: &Node, point: Point) -> String {
     };
     // The role and term labels go outside the ring: in a row above or below the node, or stacked
     // next to it.
-    let (right, down) = ((point.x - CENTRE.x) / RADIUS, (point.y - CENTRE.y) / RADIUS);
+    let Point { x: right, y: down } = CIRCLE.direction(point);
     let (is_row, half) = (down.abs() > 0.4, 3.4 * name.len() as f64);
     // In a row, right-align the role label against the term badge, since phones use a larger font.
     let anchor = if is_row { "end" } else { "middle" };
@@ -250,10 +215,10 @@ fn draw_node(node: &Node, point: Point) -> String {
         false => [-11.0, 11.0].map(|y| Point { x: right.signum() * 76.0, y }),
     };
     format!(
-        "\n<g class=\"{name}\" transform=\"translate({point})\"><circle r=\"34\"/>{crown}\
+        "\n<g class=\"{name}\" transform=\"translate({point:.0})\"><circle r=\"34\"/>{crown}\
          <text class=\"number\" x=\"{number_x}\" y=\"{number_y}\">{id}</text>{}\
-         <text class=\"role\" text-anchor=\"{anchor}\" transform=\"translate({role})\">{name}\
-         </text><g class=\"badge {}\" transform=\"translate({badge})\">\
+         <text class=\"role\" text-anchor=\"{anchor}\" transform=\"translate({role:.0})\">{name}\
+         </text><g class=\"badge {}\" transform=\"translate({badge:.0})\">\
          <rect x=\"-14\" y=\"-10\" width=\"28\" height=\"20\" rx=\"10\"/>\
          <text>t{term}</text></g></g>",
         value.unwrap_or_default(),

@@ -8,6 +8,7 @@ use coracle_core::trace::Role;
 use coracle_lab::availability;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
 use coracle_lessons::symbol::{FocusPart, Symbol};
+use coracle_ring::face::{VALUE_RADIUS_MIN, ValueFace, number_size};
 use coracle_ring::geometry::{Geometry, NodeSlot, RequestSpace};
 use yew::prelude::*;
 
@@ -26,8 +27,6 @@ pub(crate) const ARC_LENGTH: f64 = 1000.0;
 const TERM_COLORS: u64 = 4;
 /// Below this node radius, the word "term" is abbreviated.
 const FULL_TERM_RADIUS_MIN: f64 = 30.0;
-/// Below this radius, a node is too small to show its last write.
-const LAST_WRITE_RADIUS_MIN: f64 = 20.0;
 /// The SVG path of the badge for a real member whose state is unknown.
 const QUESTION_MARK_PATH: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
 const SERVER_ICON_PATH: &str = "M-1 -.9H1V.9H-1zM-1 0H1M-.55 -.45h.2M-.55 .45h.2";
@@ -100,10 +99,7 @@ impl NodeDisplay {
         let radius = self.geometry.radius;
         let has_writes = [Symbol::Logs, Symbol::Revisions].iter().any(|it| self.shows(*it));
         let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
-        if !(has_writes && is_running)
-            || radius < LAST_WRITE_RADIUS_MIN
-            || self.member_label.is_some()
-        {
+        if !(has_writes && is_running) || radius < VALUE_RADIUS_MIN || self.member_label.is_some() {
             return None;
         }
         match &self.view.last_write {
@@ -272,15 +268,15 @@ fn number(node: NodeNumber, radius: f64, is_leader: bool) -> Html {
         <>
             if is_leader { <path class="node-crown" d={shapes::CROWN} transform={crown} /> }
             <text class="node-number" y={y.to_string()}
-                font-size={(radius * 0.71).max(13.0).to_string()}>{ node }{ " " }</text>
+                font-size={number_size(radius).to_string()}>{ node }{ " " }</text>
         </>
     }
 }
 
 /// Draws a node's number after a leader's crown, and its last write below them.
 fn number_and_value(view: &NodeView, value: String, radius: f64, is_leader: bool) -> Html {
-    let size = (radius * 0.58).max(14.0);
-    let (y, x) = (-radius * 0.15 - 4.0, if is_leader { size * 0.45 } else { 0.0 });
+    let ValueFace { number_size: size, number_y: y, value_y } = ValueFace::new(radius);
+    let x = if is_leader { size * 0.45 } else { 0.0 };
     let crown = format!("translate({} {y}) scale({})", -size * 0.45, size * 0.31);
     let class = classes!("node-value", view.last_write.is_none().then_some("is-empty"));
     html! {
@@ -288,7 +284,7 @@ fn number_and_value(view: &NodeView, value: String, radius: f64, is_leader: bool
             if is_leader { <path class="node-crown" d={shapes::CROWN} transform={crown} /> }
             <text class="node-number" x={x.to_string()} y={y.to_string()}
                 font-size={size.to_string()}>{ view.id }{ " " }</text>
-            <text {class} data-testid="node-value" y={(radius * 0.3 + 1.5).to_string()}>
+            <text {class} data-testid="node-value" y={value_y.to_string()}>
                 { value }{ " " }
             </text>
         </>

@@ -1,6 +1,7 @@
 //! Draws the terminal as a client: its latest request, the receiving node, and the response.
 
 use coracle_lab::protocol::CLIENT;
+use coracle_ring::face::TerminalIcon;
 use coracle_ring::plane::Point;
 use yew::prelude::*;
 
@@ -32,16 +33,14 @@ pub(crate) fn TerminalShape() -> Html {
         .is_some_and(|it| it.reply.as_ref().map_or(!is_running, |reply| reply.is_error));
     let lines = call.map(|it| text::call_lines(&it, is_running)).unwrap_or_default();
     let [request, response, source] = lines.map(|line| ellipsize(&line, letters));
+    let TerminalIcon { area, corner_radius } = TerminalIcon::new(stand.has_details);
     html! {
         <>
             if let Some(d) = line { <path class="call-line" {d} /> }
             <g class="client" data-testid="you" data-terminal=""
                 transform={format!("translate({} {})", stand.at.x, stand.at.y)}>
-                if stand.has_details {
-                    <rect x="-28" y="-17" width="56" height="34" rx="9" />
-                } else {
-                    <rect x="-21" y="-12" width="42" height="24" rx="7" />
-                }
+                <rect x={area.x.to_string()} y={area.y.to_string()} width={area.width.to_string()}
+                    height={area.height.to_string()} rx={corner_radius.to_string()} />
                 <text class="client-name">{ text::YOU }{ " " }</text>
                 if stand.has_details {
                     <text class="call" y={top.to_string()}>{ request }{ " " }</text>
