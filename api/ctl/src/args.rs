@@ -16,10 +16,10 @@
 
 use std::time::Duration;
 
-use crate::commands::{CommandFn, hints};
-use crate::go::{format_duration, parse_bool, parse_duration, parse_i64, parse_u64};
+use coracle_api::go::{format_duration, parse_bool, parse_duration, parse_i64, parse_u64};
+use coracle_api::text;
+
 use crate::invocation::Invocation;
-use crate::text;
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,8 +101,8 @@ impl Flag {
 const EXTENSION_COMMANDS: [&str; 7] =
     ["backup", "caller", "diagnose", "locks", "revision", "undo", "upload"];
 
-/// A command, or a group of commands.
-pub(crate) struct Command {
+/// A command, or a group of commands. `F` is the function that runs one.
+pub(crate) struct Command<F: 'static> {
     pub(crate) name: &'static str,
     /// What follows the name in the usage line.
     pub(crate) usage: &'static str,
@@ -110,41 +110,41 @@ pub(crate) struct Command {
     /// A longer description for the help, or empty.
     pub(crate) long: &'static str,
     pub(crate) flags: &'static [Flag],
-    pub(crate) subcommands: &'static [Command],
+    pub(crate) subcommands: &'static [Command<F>],
     /// `None` for a group, which prints its help.
-    pub(crate) run: Option<CommandFn>,
+    pub(crate) run: Option<F>,
 }
 
-impl Command {
-    pub(crate) const fn new(name: &'static str, short: &'static str) -> Command {
+impl<F: Copy> Command<F> {
+    pub(crate) const fn new(name: &'static str, short: &'static str) -> Command<F> {
         Command { name, usage: "", short, long: "", flags: &[], subcommands: &[], run: None }
     }
 
-    pub(crate) const fn usage(self, usage: &'static str) -> Command {
+    pub(crate) const fn usage(self, usage: &'static str) -> Command<F> {
         Command { usage, ..self }
     }
 
-    pub(crate) const fn long(self, long: &'static str) -> Command {
+    pub(crate) const fn long(self, long: &'static str) -> Command<F> {
         Command { long, ..self }
     }
 
-    pub(crate) const fn flags(self, flags: &'static [Flag]) -> Command {
+    pub(crate) const fn flags(self, flags: &'static [Flag]) -> Command<F> {
         Command { flags, ..self }
     }
 
-    pub(crate) const fn subcommands(self, subcommands: &'static [Command]) -> Command {
+    pub(crate) const fn subcommands(self, subcommands: &'static [Command<F>]) -> Command<F> {
         Command { subcommands, ..self }
     }
 
-    pub(crate) const fn run(self, run: CommandFn) -> Command {
+    pub(crate) const fn run(self, run: F) -> Command<F> {
         Command { run: Some(run), ..self }
     }
 
     /// The subcommand called `name`, or the only one that `name` abbreviates.
-    pub(crate) fn subcommand(&self, name: &[u8]) -> Option<&Command> {
+    pub(crate) fn subcommand(&self, name: &[u8]) -> Option<&Command<F>> {
         let exact = self.subcommands.iter().find(|command| command.name.as_bytes() == name);
         exact.or_else(|| {
-            let is_match = |command: &&Command| {
+            let is_match = |command: &&Command<F>| {
                 command.name.as_bytes().starts_with(name) && !command.is_extension()
             };
             let mut matches = self.subcommands.iter().filter(is_match);
@@ -354,7 +354,7 @@ impl ParsedArgs {
         if let Err(error) = flag.check(&value) {
             let error = match self.invocation {
                 Invocation::Etcd => error,
-                Invocation::Coracle => hints::expected_value(flag.kind, &value),
+                Invocation::Coracle => expected_value(flag.kind, &value),
             };
             let short = flag.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             return Err(FlagError::Bad(format!(
@@ -445,9 +445,34 @@ fn find_flag(sets: &[&'static [Flag]], predicate: impl Fn(&Flag) -> bool) -> Opt
 }
 
 /// Flags are strings, so other bytes would become another value.
+/// Describes the value that a flag of this kind expects, given the invalid `value`.
+fn expected_value(kind: FlagKind, value: &str) -> String {
+    let is_number = value.bytes().all(|byte| byte.is_ascii_digit()) && !value.is_empty();
+    match kind {
+        FlagKind::Bool => "expected true or false".to_owned(),
+        FlagKind::Duration if is_number => {
+            format!("expected a duration with a unit, such as {value}s")
+        }
+        FlagKind::Duration => "expected a duration, such as 500ms, 10s or 2m".to_owned(),
+        _ if is_number => "the number is too large, or has a leading zero".to_owned(),
+        _ => match whole_seconds(value) {
+            Some(seconds) => format!("expected a number without a unit, such as {seconds}"),
+            None if kind == FlagKind::Uint64 => {
+                "expected a whole number that is not negative".into()
+            }
+            None => "expected a whole number".to_owned(),
+        },
+    }
+}
+
+/// The seconds of a duration such as `2m`, rounded up.
+pub(crate) fn whole_seconds(text: &str) -> Option<u128> {
+    parse_duration(text).ok().map(|duration| duration.as_nanos().div_ceil(1_000_000_000))
+}
+
 fn flag_text(word: &[u8]) -> Result<&str, FlagError> {
     str::from_utf8(word)
-        .map_err(|_| FlagError::Bad(format!("{} is not valid UTF-8", crate::go::quote(word))))
+        .map_err(|_| FlagError::Bad(format!("{} is not valid UTF-8", coracle_api::go::quote(word))))
 }
 
 fn next_value<'a>(
@@ -459,7 +484,10 @@ fn next_value<'a>(
 /// Descends from `root` along the first words that are not flags, and removes them from `words`.
 /// Returns the path of commands, root first. The remaining `words` may begin with an unknown
 /// command.
-pub(crate) fn resolve_command<'a>(root: &'a Command, words: &mut Vec<Vec<u8>>) -> Vec<&'a Command> {
+pub(crate) fn resolve_command<'a, F: Copy>(
+    root: &'a Command<F>,
+    words: &mut Vec<Vec<u8>>,
+) -> Vec<&'a Command<F>> {
     let mut path = vec![root];
     let mut command = root;
     while let Some(index) = first_argument(command, words) {
@@ -473,7 +501,7 @@ pub(crate) fn resolve_command<'a>(root: &'a Command, words: &mut Vec<Vec<u8>>) -
 
 /// The index of the first word that is neither a flag nor a flag's value, among the flags that
 /// `command` has.
-pub(crate) fn first_argument(command: &Command, words: &[Vec<u8>]) -> Option<usize> {
+pub(crate) fn first_argument<F>(command: &Command<F>, words: &[Vec<u8>]) -> Option<usize> {
     let sets: [&[Flag]; 2] = [command.flags, &GLOBAL_FLAGS];
     let is_switch = |found: Option<&Flag>| found.is_some_and(|flag| flag.kind == FlagKind::Bool);
     let mut index = 0;
@@ -588,25 +616,5 @@ mod tests {
         let mut parsed = parse("").expect("parses");
         parsed.fill_from_env(variable);
         assert_eq!(parsed.text("write-out"), "json");
-    }
-
-    #[test]
-    fn ctl_01_commands_may_be_abbreviated_and_follow_flags() {
-        let root = &crate::commands::ROOT;
-        for (line, path, rest) in [
-            ("get foo", "etcdctl get", "foo"),
-            ("-w json --hex mem li -x", "etcdctl member list", "-w json --hex -x"),
-            ("--endpoints=a ge b", "etcdctl get", "--endpoints=a b"),
-            ("lease list", "etcdctl lease list", ""),
-            ("lease bogus", "etcdctl lease", "bogus"),
-            ("m", "etcdctl", "m"),
-            ("-- get", "etcdctl", "-- get"),
-            ("endpoint --cluster health", "etcdctl endpoint health", "--cluster"),
-        ] {
-            let mut words = words(line);
-            let names: Vec<_> = resolve_command(root, &mut words).iter().map(|c| c.name).collect();
-            assert_eq!(names.join(" "), path, "{line}");
-            assert_eq!(words, self::words(rest), "{line}");
-        }
     }
 }

@@ -19,7 +19,7 @@ use coracle_api::moment::{Moment, MomentRequest};
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
 
-use crate::commands::UNIMPLEMENTED;
+use crate::codes::UNIMPLEMENTED;
 
 /// The gRPC status of a failed RPC, from the server or from the transport.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

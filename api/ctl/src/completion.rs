@@ -20,7 +20,7 @@ pub fn completion_script(program: &Outline, shell: &str) -> Option<String> {
 pub fn clap_command(outline: &Outline) -> Command {
     let flags = outline.flags.iter().filter(|flag| flag.name != "help");
     Command::new(outline.name)
-        .version(crate::RELEASE)
+        .version(crate::invocation::RELEASE)
         .about(outline.short)
         .long_about((!outline.long.is_empty()).then_some(outline.long))
         .disable_version_flag(true)

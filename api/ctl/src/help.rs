@@ -3,17 +3,16 @@
 use std::fmt::Write;
 
 use crate::args::{Command, Flag, FlagKind, GLOBAL_FLAGS};
-use crate::commands::{API_VERSION, VERSION};
-use crate::invocation::{Invocation, RELEASE};
+use crate::invocation::{API_VERSION, Invocation, RELEASE, VERSION};
 
 /// The command line that invokes a command. `path` lists the commands from the root down to it.
-pub(crate) fn command_line(path: &[&Command], invocation: Invocation) -> String {
+pub(crate) fn command_line<F>(path: &[&Command<F>], invocation: Invocation) -> String {
     let names = path.iter().skip(1).map(|command| command.name);
     Vec::from_iter([invocation.ctl_command()].into_iter().chain(names)).join(" ")
 }
 
 /// Renders the help text of a command. `path` lists the commands from the root down to it.
-pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
+pub(crate) fn help<F>(path: &[&Command<F>], invocation: Invocation) -> String {
     let Some((command, parents)) = path.split_last() else { return String::new() };
     let mut names: Vec<_> = path.iter().map(|command| command.name).collect();
     names[0] = invocation.ctl_command();
@@ -75,8 +74,8 @@ pub(crate) fn global_options() -> String {
 
 /// Collects the subcommands of `command`: recursively and with their paths for the root, otherwise
 /// only the direct ones.
-fn list_commands(
-    command: &Command,
+fn list_commands<F>(
+    command: &Command<F>,
     path: &str,
     deep: bool,
     rows: &mut Vec<(String, &'static str)>,

@@ -3,6 +3,10 @@
 /// Coracle's version number.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
+/// The etcdctl release that the commands mirror, and its API version.
+pub(crate) const VERSION: &str = "3.7.1";
+pub(crate) const API_VERSION: &str = "3.7";
+
 /// The name under which the program was invoked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Invocation {

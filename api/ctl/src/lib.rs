@@ -11,13 +11,17 @@
 //! library (retries, the progress of a snapshot) are not printed. Called as `coracle ctl`, the help
 //! and the hints use that name ([`Invocation`]).
 //!
-//! | module | contains |
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks.
+//!
+//! | modules | job |
 //! |---|---|
-//! | [`client`], [`environment`] | the traits that the host implements |
-//! | `args`, `help` | flags, their abbreviations, help texts |
 //! | `commands` | the commands, one file for each group |
-//! | [`findings`] | diagnosis of a cluster's problems, also for the console |
-//! | `format` | the output formats |
+//! | `completion` | completion scripts for shells |
+//! | [`environment`], `help`, `outline` | the host's trait; help texts; the commands as data |
+//! | [`client`], [`args`], `format` | the RPCs' trait; flags and commands; the output formats |
+//! | [`findings`], `invocation` | diagnosis, also for the console; the program's names |
+//! | `codes`, `key_range` | gRPC status codes; the range of a prefix |
 
 #![forbid(unsafe_code)]
 // Without the feature `native`, items that only native commands use are dead code.
@@ -28,30 +32,33 @@ pub mod environment;
 pub mod findings;
 
 pub mod args;
+mod codes;
 mod commands;
 #[cfg(feature = "completion")]
 mod completion;
 mod format;
 mod help;
 mod invocation;
+mod key_range;
 mod outline;
 
-pub use commands::prefix_range;
+pub use commands::outline;
 #[cfg(feature = "completion")]
 pub use completion::{clap_command, completion_script};
 pub use format::draw_table;
 pub use invocation::{Invocation, RELEASE};
+pub use key_range::prefix_range;
 
 use std::cell::Cell;
 
-use coracle_api::{go, text};
+use coracle_api::go;
 use futures_util::future::{Either, select};
 
-use args::{Command, FlagError, GLOBAL_FLAGS, ParsedArgs, first_argument, resolve_command};
+use args::{FlagError, GLOBAL_FLAGS, ParsedArgs, first_argument, resolve_command};
 use commands::mistakes::{FLAG_AFTER_COMMAND, has_command_before_bad_flag};
-use commands::{CommandFn, Context, Failure, ROOT, hints};
+use commands::{Command, CommandFn, Context, Failure, ROOT, hints};
 use environment::{Environment, Strictness};
-pub use outline::{FlagOutline, Outline, describe_flag, outline};
+pub use outline::{FlagOutline, Outline, describe_flag};
 
 /// Exit code of a command that the user interrupted, as for a program killed by `SIGINT`.
 const INTERRUPTED_EXIT_CODE: i32 = 130;

@@ -1,7 +1,6 @@
 //! The commands and flags as data, for manual pages and completions.
 
 use crate::args::{self, FlagKind, GLOBAL_FLAGS};
-use crate::commands::ROOT;
 
 /// A serializable description of a command, with its flags and subcommands.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -31,16 +30,16 @@ pub struct FlagOutline {
     pub is_global: bool,
 }
 
-/// Describes etcdctl's whole command tree.
-pub fn outline() -> Outline {
-    let mut root = describe(&ROOT);
+/// Describes a whole command tree, with the global flags.
+pub(crate) fn describe_tree<F>(root: &args::Command<F>) -> Outline {
+    let mut root = describe(root);
     root.flags.extend(
         GLOBAL_FLAGS.iter().map(|flag| FlagOutline { is_global: true, ..describe_flag(flag) }),
     );
     root
 }
 
-fn describe(command: &args::Command) -> Outline {
+fn describe<F>(command: &args::Command<F>) -> Outline {
     Outline {
         name: command.name,
         usage: command.usage,

@@ -4,8 +4,7 @@ use coracle_api::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, alarm_request::AlarmAction,
 };
 
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure};
 use crate::client::{Client, RpcError};
 use crate::format::Output;
 

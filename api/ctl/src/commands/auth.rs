@@ -6,8 +6,7 @@ use coracle_api::etcdserverpb::{
     AuthUserGrantRoleRequest,
 };
 
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command::new("auth", "Enable or disable authentication")

@@ -2,8 +2,8 @@
 
 use coracle_api::backup::EndBackupRequest;
 
-use super::{Context, Failure, UNIMPLEMENTED};
-use crate::args::Command;
+use super::{Command, Context, Failure};
+use crate::codes::UNIMPLEMENTED;
 
 pub(super) const COMMAND: Command =
     Command::new("backup", "Continuous backup commands (not in etcd)")

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use coracle_api::console::{CALLERS_RPC, CallerId, DISCONNECT_RPC, Disconnect, GetCallers};
 
 use super::console::{call_console, print_json, print_rows, wants_json};
-use super::{Context, Failure};
-use crate::args::{Command, Flag};
+use super::{Command, Context, Failure};
+use crate::args::Flag;
 use crate::client::Effect;
 use crate::findings::display::{
     describe_disconnect, describe_limit, describe_missing, format_caller, plural, responder_name,

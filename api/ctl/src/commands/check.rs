@@ -12,12 +12,13 @@ use std::time::Duration;
 use coracle_api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest,
 };
+use coracle_api::go::quote;
 
 use self::load::{Load, Report};
-use super::{Context, ExitStatus, Failure, prefix_range};
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, ExitStatus, Failure};
+use crate::args::{Flag, FlagKind};
 use crate::client::Client;
-use crate::go::quote;
+use crate::key_range::prefix_range;
 
 pub(super) const COMMAND: Command =
     Command::new("check", "commands for checking properties of the etcd cluster")

@@ -1,10 +1,10 @@
 //! `compaction`.
 
 use coracle_api::etcdserverpb::CompactionRequest;
+use coracle_api::go::{parse_i64, quote};
 
-use super::{Context, Failure};
-use crate::args::{Command, Flag};
-use crate::go::{parse_i64, quote};
+use super::{Command, Context, Failure};
+use crate::args::Flag;
 
 pub(super) const COMMAND: Command =
     Command::new("compaction", "Compacts the event history in etcd")

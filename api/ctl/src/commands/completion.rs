@@ -1,9 +1,7 @@
 //! `completion`: prints a script that completes commands and flags in a shell.
 
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure, outline};
 use crate::completion::completion_script;
-use crate::outline::outline;
 
 pub(super) const COMMAND: Command = Command::new("completion", "Generate completion script")
     .usage("[bash|zsh|fish|powershell]")

@@ -4,8 +4,9 @@ use coracle_api::console::Route;
 use coracle_api::hidden::escape_hidden;
 use serde::Serialize;
 
-use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
+use super::{Context, ExitStatus, Failure};
 use crate::client::{Client, Effect};
+use crate::codes::UNIMPLEMENTED;
 use crate::format::{Format, draw_table};
 
 pub(super) async fn call_console<R: Route>(

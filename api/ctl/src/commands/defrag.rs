@@ -1,10 +1,10 @@
 //! `defrag`.
 
 use coracle_api::etcdserverpb::DefragmentRequest;
+use coracle_api::go::format_duration;
 
-use super::{Context, Failure, endpoint, format_rpc_error};
-use crate::args::{Command, Flag};
-use crate::go::format_duration;
+use super::{Command, Context, Failure, endpoint, format_rpc_error};
+use crate::args::Flag;
 
 pub(super) const COMMAND: Command =
     Command::new("defrag", "Defragments the storage of the etcd members with given endpoints")

@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use coracle_api::go::quote;
 
-use super::{Context, Failure, parse_key_range, prefix_range};
-use crate::args::{Command, Flag, ParsedArgs};
+use super::{Command, Context, Failure, parse_key_range};
+use crate::args::{Flag, ParsedArgs};
 use crate::client::Client;
 use crate::environment::Strictness;
 use crate::format::Output;
-use crate::go::quote;
+use crate::key_range::prefix_range;
 
 pub(super) const COMMAND: Command =
     Command::new("del", "Removes the specified key or range of keys [key, range_end)")

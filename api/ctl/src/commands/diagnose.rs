@@ -8,8 +8,7 @@ use coracle_api::release;
 use serde_json::json;
 
 use super::console::{call_console, print_json};
-use super::{Context, ExitStatus, Failure};
-use crate::args::Command;
+use super::{Command, Context, ExitStatus, Failure};
 use crate::client::{Effect, RpcError};
 use crate::findings::display::{member_names, plural};
 use crate::findings::observation::{Observation, Observer};

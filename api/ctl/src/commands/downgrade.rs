@@ -3,8 +3,7 @@
 use coracle_api::etcdserverpb::DowngradeRequest;
 use coracle_api::etcdserverpb::downgrade_request::DowngradeAction;
 
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command::new("downgrade", "Downgrade related commands")

@@ -10,8 +10,8 @@ use super::session::{
     DEFAULT_TTL, Session, SessionEvent, WaitOutcome, canceled_error, first_key_request,
 };
 use super::watches::Watches;
-use super::{Context, Failure};
-use crate::args::{Command, Flag};
+use super::{Command, Context, Failure};
+use crate::args::Flag;
 use crate::format::Output;
 
 pub(super) const COMMAND: Command =

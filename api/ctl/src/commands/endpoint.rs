@@ -4,14 +4,14 @@ use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{
     AlarmMember, AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
+use coracle_api::go::format_duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Context, Failure, alarm, format_rpc_error};
-use crate::args::{Command, Flag};
+use super::{Command, Context, Failure, alarm, format_rpc_error};
+use crate::args::Flag;
 use crate::environment::ConnectionConfig;
 use crate::format::{EndpointHealth, Output};
-use crate::go::format_duration;
 
 pub(super) const CLUSTER_FLAG: Flag =
     Flag::switch("cluster", "use all endpoints from the cluster member list");

@@ -16,8 +16,9 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 
-use super::{Context, DEADLINE_EXCEEDED, Failure, INTERNAL, UNAVAILABLE, deadline_exceeded};
+use super::{Context, Failure, deadline_exceeded};
 use crate::client::{Client, Reply, RpcError};
+use crate::codes::{DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE};
 use crate::environment::ConnectionConfig;
 
 /// How long the current member may take before the request is hedged to the other members.

@@ -2,14 +2,14 @@
 
 use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::go::quote;
 use futures_util::StreamExt;
 
 use super::revision;
-use super::{Context, ExitStatus, Failure, parse_key_range};
-use crate::args::{Command, Flag, FlagKind, ParsedArgs};
+use super::{Command, Context, ExitStatus, Failure, parse_key_range};
+use crate::args::{Flag, FlagKind, ParsedArgs};
 use crate::client::{Client, RpcError};
 use crate::format::{Format, Output, Style};
-use crate::go::quote;
 
 pub(super) const COMMAND: Command = Command::new("get", "Gets the key or a range of keys")
     .usage("[options] <key> [range_end]")

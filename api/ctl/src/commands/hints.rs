@@ -3,11 +3,11 @@
 
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::MemberListRequest;
+use coracle_api::go::{parse_i64, parse_u64, quote};
 
-use super::{Context, Failure};
-use crate::args::{Command, FlagKind};
+use super::{Command, Context, Failure};
+use crate::args::whole_seconds;
 use crate::client::Reply;
-use crate::go::{parse_duration, parse_i64, parse_u64, quote};
 use crate::invocation::Invocation;
 
 impl Failure {
@@ -18,31 +18,6 @@ impl Failure {
             Invocation::Coracle => Failure { message: Some(message), ..self },
         }
     }
-}
-
-/// Describes the value that a flag of this kind expects, given the invalid `value`.
-pub(crate) fn expected_value(kind: FlagKind, value: &str) -> String {
-    let is_number = value.bytes().all(|byte| byte.is_ascii_digit()) && !value.is_empty();
-    match kind {
-        FlagKind::Bool => "expected true or false".to_owned(),
-        FlagKind::Duration if is_number => {
-            format!("expected a duration with a unit, such as {value}s")
-        }
-        FlagKind::Duration => "expected a duration, such as 500ms, 10s or 2m".to_owned(),
-        _ if is_number => "the number is too large, or has a leading zero".to_owned(),
-        _ => match whole_seconds(value) {
-            Some(seconds) => format!("expected a number without a unit, such as {seconds}"),
-            None if kind == FlagKind::Uint64 => {
-                "expected a whole number that is not negative".into()
-            }
-            None => "expected a whole number".to_owned(),
-        },
-    }
-}
-
-/// The seconds of a duration such as `2m`, rounded up.
-fn whole_seconds(text: &str) -> Option<u128> {
-    parse_duration(text).ok().map(|duration| duration.as_nanos().div_ceil(1_000_000_000))
 }
 
 pub(super) fn parse_ttl(invocation: Invocation, text: &str) -> Result<i64, Failure> {

@@ -11,8 +11,8 @@ use futures_util::future::{Either, select};
 
 use super::failover::FailoverClient;
 use super::renewal::{LeaseRenewer, RENEWALS_PER_TTL, sleep_until};
-use super::{Context, ExitStatus, Failure, hints};
-use crate::args::{Command, Flag};
+use super::{Command, Context, ExitStatus, Failure, hints};
+use crate::args::Flag;
 use crate::client::RpcError;
 use crate::format::{Format, Output};
 

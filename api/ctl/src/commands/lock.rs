@@ -4,6 +4,7 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
+use coracle_api::go::{format_duration, format_exit_status, quote};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
@@ -12,11 +13,10 @@ use super::renewal::{LeaseValidity, RENEWALS_PER_TTL};
 use super::session::{
     Acquisition, Dequeued, QueueEntry, Session, SessionEvent, WaitOutcome, canceled_error,
 };
-use super::{Context, ExitStatus, Failure};
-use crate::Invocation;
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, ExitStatus, Failure};
+use crate::args::{Flag, FlagKind};
 use crate::environment::{JobDeadline, JobOutcome, Program};
-use crate::go::{format_duration, format_exit_status, quote};
+use crate::invocation::Invocation;
 
 pub(super) const COMMAND: Command = Command::new("lock", "Acquires a named lock")
     .usage("<lockname> [exec-command arg1 arg2 ...]")

@@ -3,8 +3,7 @@
 use coracle_api::console::{Contender, Data, LOCKS_RPC, ListLocks, Lock};
 
 use super::console::{call_console, print_json, print_rows, wants_json};
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure};
 use crate::client::Effect;
 use crate::findings::display::{escape_bytes, format_caller, format_lock_duration};
 

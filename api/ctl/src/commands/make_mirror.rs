@@ -14,15 +14,16 @@ use coracle_api::etcdserverpb::{
 };
 use coracle_api::mvccpb::Event;
 use coracle_api::mvccpb::event::EventType;
+use coracle_api::text;
 use futures_util::future::{Either, select};
 
 use super::failover::{FailoverClient, attempt};
 use super::watches::Watches;
-use super::{Context, Failure, prefix_range};
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, Failure};
+use crate::args::{Flag, FlagKind};
 use crate::client::Client;
 use crate::environment::{ConnectionConfig, Tls};
-use crate::text;
+use crate::key_range::prefix_range;
 
 pub(super) const COMMAND: Command =
     Command::new("make-mirror", "Makes a mirror at the destination etcd cluster")

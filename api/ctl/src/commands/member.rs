@@ -4,12 +4,12 @@ use coracle_api::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,
 };
+use coracle_api::go::quote;
 
 use super::get::{CONSISTENCY_FLAG, is_serializable};
-use super::{Context, Failure, hints};
-use crate::args::{Command, Flag};
+use super::{Command, Context, Failure, hints};
+use crate::args::Flag;
 use crate::format::{Format, Output};
-use crate::go::quote;
 
 pub(super) const COMMAND: Command = Command::new("member", "Membership related commands")
     .usage("<subcommand>")

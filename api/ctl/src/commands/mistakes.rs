@@ -5,10 +5,11 @@
 //! | harmful | error | error | warning |
 //! | tolerable | error | warning | warning |
 
+use coracle_api::go::quote;
+
 use super::{Context, Failure};
 use crate::args::{Flag, FlagKind, ParsedArgs};
 use crate::environment::{Environment, Strictness};
-use crate::go::quote;
 
 pub(crate) const FLAG_AFTER_COMMAND: &str = "a flag or -- after the command goes to lock, not to \
     the command; write `lock [flags] NAME -- COMMAND [arguments]`";

@@ -62,17 +62,16 @@ mod words;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use coracle_api::go::quote;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use crate::args::{Command, ParsedArgs};
+use crate::args::{self, ParsedArgs};
 use crate::client::{Client, Reply, RpcError};
+use crate::codes::{DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN};
 use crate::environment::{ConnectionConfig, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
-use crate::go::quote;
-
-/// The etcdctl release that these commands mirror, and its API version.
-pub(crate) const VERSION: &str = "3.7.1";
-pub(crate) const API_VERSION: &str = "3.7";
+use crate::key_range::prefix_range;
+use crate::outline::{Outline, describe_tree};
 
 pub(crate) static ROOT: Command =
     Command::new("etcdctl", "A simple command line client for etcd3.").subcommands(SUBCOMMANDS);
@@ -124,6 +123,13 @@ const SUBCOMMANDS: &[Command] = &[
     version::COMMAND,
     watch::COMMAND,
 ];
+
+/// Describes etcdctl's whole command tree.
+pub fn outline() -> Outline {
+    describe_tree(&ROOT)
+}
+
+pub(crate) type Command = args::Command<CommandFn>;
 
 /// The function that implements a command.
 pub(crate) type CommandFn = for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>;
@@ -217,14 +223,6 @@ fn format_rpc_error(error: RpcError) -> String {
         _ => error.message,
     }
 }
-
-/// gRPC status codes that the commands distinguish.
-const UNKNOWN: u32 = 2;
-pub(crate) const DEADLINE_EXCEEDED: u32 = 4;
-const RESOURCE_EXHAUSTED: u32 = 8;
-pub(crate) const UNIMPLEMENTED: u32 = 12;
-pub(crate) const INTERNAL: u32 = 13;
-pub(crate) const UNAVAILABLE: u32 = 14;
 
 /// Delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
@@ -566,27 +564,6 @@ fn connection_failure(error: RpcError) -> Failure {
 
 pub(crate) fn deadline_exceeded() -> RpcError {
     RpcError { code: DEADLINE_EXCEEDED, message: "context deadline exceeded".into() }
-}
-
-/// The range of all keys that start with `prefix`. The empty prefix is written as the range from
-/// `\0`.
-pub fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    if prefix.is_empty() {
-        return (vec![0], vec![0]);
-    }
-    (prefix.to_vec(), prefix_end(prefix))
-}
-
-/// The first key after all that start with `prefix`, or `\0` (no end) if there is none.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < 0xff {
-            end.push(last + 1);
-            return end;
-        }
-    }
-    vec![0]
 }
 
 /// The range of all keys from `key` on.

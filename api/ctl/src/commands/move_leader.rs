@@ -2,8 +2,7 @@
 
 use coracle_api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
-use super::{Context, Failure, hints};
-use crate::args::Command;
+use super::{Command, Context, Failure, hints};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command =

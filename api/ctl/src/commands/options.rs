@@ -1,7 +1,6 @@
 //! The `options` command, which prints the global flags.
 
-use super::{Context, Failure};
-use crate::args::Command;
+use super::{Command, Context, Failure};
 use crate::help::global_options;
 
 pub(super) const COMMAND: Command = Command::new("options", "Show the global command-line flags")

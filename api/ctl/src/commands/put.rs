@@ -2,8 +2,8 @@
 
 use coracle_api::etcdserverpb::PutRequest;
 
-use super::{Context, Failure, hints};
-use crate::args::{Command, Flag, FlagKind, ParsedArgs};
+use super::{Command, Context, Failure, hints};
+use crate::args::{Flag, FlagKind, ParsedArgs};
 use crate::environment::Environment;
 use crate::format::Output;
 

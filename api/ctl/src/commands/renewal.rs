@@ -10,9 +10,9 @@ use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, LocalBoxStream};
 
-use super::UNAVAILABLE;
 use super::failover::{FailoverClient, HEDGE_DELAY, is_transient};
 use crate::client::{BidiStream, Client, Reply, RpcError};
+use crate::codes::UNAVAILABLE;
 use crate::environment::Environment;
 
 /// The number of keep-alives per TTL, as in etcd's client.

@@ -2,9 +2,10 @@
 
 use coracle_api::moment::{Moment, MomentRequest};
 
-use super::{Context, Failure, UNIMPLEMENTED};
-use crate::args::{Command, Flag, ParsedArgs};
+use super::{Command, Context, Failure};
+use crate::args::{Flag, ParsedArgs};
 use crate::client::Client;
+use crate::codes::UNIMPLEMENTED;
 use crate::format::Format;
 
 pub(super) const COMMAND: Command = Command::new(

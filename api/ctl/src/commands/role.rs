@@ -7,9 +7,10 @@ use coracle_api::etcdserverpb::{
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
-use super::{Context, Failure, argument_text, from_key_range, prefix_range};
-use crate::args::{Command, Flag, ParsedArgs};
+use super::{Command, Context, Failure, argument_text, from_key_range};
+use crate::args::{Flag, ParsedArgs};
 use crate::format::Output;
+use crate::key_range::prefix_range;
 
 pub(super) const COMMAND: Command =
     Command::new("role", "Role related commands").usage("<subcommand>").subcommands(SUBCOMMANDS);

@@ -17,18 +17,19 @@ use coracle_api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
     RangeResponse, ResponseOp, TxnRequest, WatchCreateRequest,
 };
+use coracle_api::go::quote;
 use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{FutureExt, StreamExt};
 
+use super::Failure;
 use super::failover::{Attempt, FailoverClient, HEDGE_DELAY, attempt};
 use super::renewal::{LeaseRenewer, LeaseValidity, Renewal, sleep_until};
 use super::watches::Watches;
-use super::{Failure, prefix_range};
 use crate::client::{Reply, RpcError};
 use crate::format::Output;
-use crate::go::quote;
+use crate::key_range::prefix_range;
 
 /// How often a waiter rereads the queue even though its watch has reported nothing. A member whose
 /// disk hangs may respond to pings and keep-alives, but deliver no events.

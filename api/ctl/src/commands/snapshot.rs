@@ -9,8 +9,8 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
 use super::get::{CONSISTENCY_FLAG, is_serializable};
-use super::{Context, ExitStatus, Failure, deadline_exceeded, format_rpc_error};
-use crate::args::{Command, Flag};
+use super::{Command, Context, ExitStatus, Failure, deadline_exceeded, format_rpc_error};
+use crate::args::Flag;
 use crate::client::{Client, ReplyStream};
 use crate::environment::FileWriter;
 

@@ -25,14 +25,14 @@
 
 use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use coracle_api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
+use coracle_api::go::{parse_i64, quote, scan_quoted};
 
 use super::line_reader::LineReader;
 use super::mistakes::Mistake;
 use super::words::first_word;
-use super::{Context, ExitStatus, Failure, del, get, put};
-use crate::args::{Command, Flag, ParsedArgs};
+use super::{Command, Context, ExitStatus, Failure, del, get, put};
+use crate::args::{Flag, ParsedArgs};
 use crate::format::Output;
-use crate::go::{parse_i64, quote, scan_quoted};
 
 pub(super) const COMMAND: Command =
     Command::new("txn", "Txn processes all the requests in one transaction")

@@ -2,8 +2,8 @@
 
 use coracle_api::error::Error;
 
-use super::{Context, Failure, parse_key_range, revision};
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, Failure, parse_key_range, revision};
+use crate::args::{Flag, FlagKind};
 use crate::environment::{Environment, UndoArgs};
 
 const DEFAULT_PLAN_PATH: &str = "undo.plan";

@@ -2,8 +2,8 @@
 
 use futures_util::future::{Either, pending, select};
 
-use super::{Context, Failure};
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, Failure};
+use crate::args::{Flag, FlagKind};
 use crate::environment::UploadOptions;
 
 pub(super) const COMMAND: Command =

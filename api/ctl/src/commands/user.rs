@@ -9,8 +9,8 @@ use coracle_api::hidden::escape_hidden;
 
 use super::line_reader::LineReader;
 use super::mistakes::Mistake;
-use super::{Context, Failure};
-use crate::args::{Command, Flag, FlagKind};
+use super::{Command, Context, Failure};
+use crate::args::{Flag, FlagKind};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command =

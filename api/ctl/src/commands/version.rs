@@ -1,7 +1,7 @@
 //! The `version` command.
 
-use super::{API_VERSION, Context, Failure, VERSION};
-use crate::args::Command;
+use super::{Command, Context, Failure};
+use crate::invocation::{API_VERSION, VERSION};
 
 pub(super) const COMMAND: Command = Command::new("version", "Prints the version of etcdctl")
     .run(|context| Box::pin(version(context)));

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use coracle_api::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use coracle_api::go::{format_exit_status, quote};
 use coracle_api::mvccpb::Event;
 use futures_util::future::{Either, select};
 
@@ -16,12 +17,12 @@ use super::mistakes::Mistake;
 use super::revision;
 use super::watches::Watches;
 use super::words::{Words, split_words};
-use super::{Context, ExitStatus, Failure, prefix_range};
-use crate::args::{Command, Flag, FlagError, ParsedArgs};
+use super::{Command, Context, ExitStatus, Failure};
+use crate::args::{Flag, FlagError, ParsedArgs};
 use crate::client::RpcError;
 use crate::environment::Program;
 use crate::format::Output;
-use crate::go::{format_exit_status, quote};
+use crate::key_range::prefix_range;
 
 pub(super) const COMMAND: Command =
     Command::new("watch", "Watches events stream on keys or prefixes")

@@ -17,8 +17,8 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::failover::{FailoverClient, HEDGE_DELAY};
-use super::{INTERNAL, UNAVAILABLE};
 use crate::client::{BidiStream, Client, RpcError};
+use crate::codes::{INTERNAL, UNAVAILABLE};
 
 /// Delay before a broken stream is reopened.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

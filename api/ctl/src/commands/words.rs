@@ -1,7 +1,8 @@
 //! Splits a line of `txn` or `watch -i` into words, as etcdctl does.
 
+use coracle_api::go::scan_quoted;
+
 use super::{ExitStatus, Failure};
-use crate::go::scan_quoted;
 
 /// The first word of some text, and the remainder.
 pub(super) struct Word<'a> {

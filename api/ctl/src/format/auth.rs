@@ -7,7 +7,7 @@ use coracle_api::authpb::permission::Type;
 use coracle_api::hidden::escape_hidden;
 
 use super::Output;
-use crate::commands::prefix_end;
+use crate::key_range::prefix_end;
 
 /// Like `writeln!`, but ignores the result, because writing to an in-memory buffer cannot fail.
 macro_rules! line {

@@ -6,11 +6,11 @@ use coracle_api::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, StatusResponse, TxnResponse,
     response_op,
 };
+use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
 
 use super::simple::{alarm_type_name, event_type_name};
 use super::{Output, Style, Unsupported};
-use crate::go::quote;
 
 pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupported> {
     let mut out = FieldsWriter { text: String::new(), hex: style.hex };

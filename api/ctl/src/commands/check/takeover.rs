@@ -8,9 +8,8 @@ use coracle_api::etcdserverpb::{
     AuthStatusRequest, HashKvRequest, Member, MemberListRequest, StatusRequest, StatusResponse,
 };
 
-use crate::args::Command;
 use crate::client::Client;
-use crate::commands::{Context, Failure};
+use crate::commands::{Command, Context, Failure};
 use crate::environment::ConnectionConfig;
 
 pub(super) const COMMAND: Command = Command::new(

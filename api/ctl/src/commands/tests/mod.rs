@@ -3,6 +3,7 @@
 //! The messages and exit codes of usage errors were recorded from etcdctl 3.5.1, or follow the
 //! source of 3.7.1 where it differs.
 
+mod abbreviations;
 mod endpoints;
 mod hints;
 mod host;
@@ -94,8 +95,8 @@ fn ctl_05_get_flags_map_to_a_range_request() {
 
 #[test]
 fn ctl_05_an_all_0xff_prefix_gives_an_unbounded_range() {
-    assert_eq!(super::prefix_range(b"a\xff"), (b"a\xff".to_vec(), b"b".to_vec()));
-    assert_eq!(super::prefix_range(b"\xff\xff"), (b"\xff\xff".to_vec(), b"\0".to_vec()));
+    assert_eq!(crate::prefix_range(b"a\xff"), (b"a\xff".to_vec(), b"b".to_vec()));
+    assert_eq!(crate::prefix_range(b"\xff\xff"), (b"\xff\xff".to_vec(), b"\0".to_vec()));
 }
 
 #[test]
