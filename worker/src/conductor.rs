@@ -18,7 +18,8 @@ use wasm_bindgen_futures::spawn_local;
 use crate::processes::{NodeWorkers, TaskResult};
 use crate::storage::Storage;
 use crate::{scope, wire};
-use coracle_lab::conductor::{BootConfig, Conductor};
+use coracle_lab::conductor::Conductor;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::protocol::{
     ExitReason, FatalReason, NodeNumber, Report, Request, Settings, StepOutput, StorageKind,
     StorageReason,
@@ -224,10 +225,10 @@ impl Host {
                 match outcome {
                     TaskResult::StepResult(node, Ok(output)) => {
                         self.check_start(node, &output);
-                        self.conductor.on_step_output(node, output);
+                        self.conductor.on_step(node, Ok(output));
                     }
                     TaskResult::StepResult(node, Err(reason)) => {
-                        self.conductor.on_process_failure(node, reason)
+                        self.conductor.on_step(node, Err(reason))
                     }
                     TaskResult::QueryResult(node, result) => {
                         self.conductor.on_query_result(node, result)
@@ -313,7 +314,7 @@ impl Host {
         let is_hurried = self.busy_since.is_some_and(|since| now - since > LONG_RUN_MS);
         // A frame holds only the latest trace records, so a lower frame rate could drop events.
         // Lower it only while there are no new events.
-        let is_uneventful = is_hurried && !self.conductor.has_new_events();
+        let is_uneventful = is_hurried && !self.conductor.simulation().recording.has_new_events();
         let frame_ms = if is_full_speed || is_uneventful { FULL_SPEED_FRAME_MS } else { FRAME_MS };
         let is_time = !self.is_quiescent && now - self.last_frame_at >= frame_ms;
         let due = (self.visible && is_time) || self.conductor.needs_frame();

@@ -9,9 +9,8 @@ use wasm_bindgen_futures::spawn_local;
 use crate::opfs::OpfsDisk;
 use crate::scope;
 use crate::wire::{self, FromNode, ToNode, WorkerBoot};
-use coracle_lab::conductor::DiskImage;
 use coracle_lab::node::NodeProcess;
-use coracle_lab::protocol::StepInput;
+use coracle_lab::protocol::{DiskImage, StepInput};
 
 const NO_DISK: &str = "it was asked for something before it had a disk";
 

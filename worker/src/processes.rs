@@ -14,9 +14,9 @@ use crate::connection::Connection;
 use crate::scope;
 use crate::storage::Disks;
 use crate::wire::{self, FromNode, ToNode, WorkerBoot};
-use coracle_lab::conductor::{DiskImage, Task};
+use coracle_lab::protocol::queries::{Query, QueryResult};
+use coracle_lab::protocol::{DiskImage, Task};
 use coracle_lab::protocol::{NodeNumber, StepInput, StepOutput};
-use coracle_lab::queries::{Query, QueryResult};
 
 /// How long to wait for the disk image of a node that has panicked, in milliseconds.
 const DISK_IMAGE_TIMEOUT_MS: u32 = 1_000;

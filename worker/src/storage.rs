@@ -21,7 +21,7 @@ use web_sys::{
 
 use crate::opfs::{self, Directory};
 use crate::scope;
-use coracle_lab::conductor::DiskImage;
+use coracle_lab::protocol::DiskImage;
 use coracle_lab::protocol::{MAX_NODES, NodeNumber, Report, StorageKind, StorageReason};
 
 const LOCK_NAME: &str = "coracle";

@@ -6,9 +6,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::{JsCast, JsValue};
 
-use coracle_lab::conductor::DiskImage;
+use coracle_lab::protocol::DiskImage;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Report, StepInput, StepOutput};
-use coracle_lab::queries::{Query, QueryResult};
 
 /// Messages up to this size are sent as strings. Most step messages are about 100 bytes, and
 /// Chromium posts a string of that size to another worker twice as fast as a buffer.
@@ -53,9 +53,11 @@ pub(crate) fn decode<T: DeserializeOwned>(message: &JsValue) -> Result<T, String
     if let Some(text) = message.as_string() {
         let Some(encoded) = text.strip_prefix(TEXT_PREFIX) else { return Err(text) };
         let bytes = BASE64_STANDARD.decode(encoded).map_err(|error| error.to_string())?;
-        return coracle_lab::decode(&bytes);
+        return coracle_lab::protocol::decode(&bytes);
     }
-    coracle_lab::decode(&message.dyn_ref::<Uint8Array>().ok_or("a message without bytes")?.to_vec())
+    coracle_lab::protocol::decode(
+        &message.dyn_ref::<Uint8Array>().ok_or("a message without bytes")?.to_vec(),
+    )
 }
 
 /// The arguments of `postMessage`.
@@ -74,7 +76,7 @@ impl EncodedMessage {
 
 /// Encodes a message for [`decode`].
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<EncodedMessage, String> {
-    let bytes = coracle_lab::encode(message)?;
+    let bytes = coracle_lab::protocol::encode(message)?;
     if bytes.len() > TEXT_BYTES_MAX {
         return Ok(EncodedMessage::buffer(&bytes));
     }
@@ -86,5 +88,5 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> Result<EncodedMessage, String
 /// Encodes reports for the web UI, always as a buffer, because the web UI treats any string as an
 /// error.
 pub(crate) fn encode_reports(reports: &[Report]) -> Result<EncodedMessage, String> {
-    Ok(EncodedMessage::buffer(&coracle_lab::encode(&reports)?))
+    Ok(EncodedMessage::buffer(&coracle_lab::protocol::encode(&reports)?))
 }

@@ -1,45 +1,50 @@
 //! The laboratory's engine: real nodes in virtual time.
 //!
-//! | module | holds |
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks.
+//!
+//! | modules | job |
 //! |---|---|
-//! | [`protocol`] | the messages between the web UI, the conductor and the nodes |
-//! | [`conductor`] | virtual time, the network, the user's actions |
-//! | [`queries`] | queries about the laboratory's state, with stable JSON formats |
-//! | `client` | terminal commands, membership changes and simulated clients |
-//! | [`shell`] | parses the commands in text that is pasted into the terminal |
-//! | [`node`] | a process that runs the store's node, as a function of its inputs |
-//! | [`linearizability`] | checks whether clients' operations are linearizable |
-//! | [`availability`] | whether the cluster can commit a write |
+//! | [`conductor`] | the entry point: serves the web UI's requests, and gives its host tasks |
+//! | [`replay`] | repeats a saved run, also one of another release |
+//! | [`simulation`] | one run in virtual time: its rounds, and the user's actions |
+//! | `tools` | the terminal's operator tools, such as `ps` and `restart` |
+//! | [`membership`] | the membership changes in progress |
+//! | [`cluster`] | starts and kills the nodes' processes, and follows their state |
+//! | `clients`, [`recording`] | the terminal and the simulated clients; the script and the trace |
+//! | [`network`], `observer`, `pace` | links and packets; data for pictures; the speed of time |
+//! | `client`, `safety` | a client's process; checks Raft's and etcd's guarantees |
+//! | [`shell`], [`availability`] | parses command lines; whether the cluster can commit a write |
 //! | `write_risk` | why a write may fail although its nodes are connected |
+//! | [`node`], [`experiment`] | a node's process, as a function of its inputs; a saved run |
+//! | [`describe`], [`linearizability`], `seeds` | labels; checks clients' operations; randomness |
+//! | [`protocol`] | the messages and queries between the web UI, the conductor and the nodes |
 
 #![forbid(unsafe_code)]
 
 pub mod availability;
-mod client;
+pub mod cluster;
 pub mod conductor;
+pub mod describe;
+pub mod experiment;
 pub mod linearizability;
+pub mod membership;
+pub mod network;
 pub mod node;
 pub mod protocol;
-pub mod queries;
+pub mod recording;
+pub mod replay;
 pub mod shell;
+pub mod simulation;
+
+mod client;
+mod clients;
+mod observer;
+mod pace;
+mod safety;
+mod seeds;
+mod tools;
 mod write_risk;
 
-pub use client::{CONNECTION_REFUSED, parse_replicas, split_words};
-pub use shell::{ShellCommand, split_commands};
-
-/// Encodes a message between conductor and node.
-///
-/// # Errors
-/// Fails if the format cannot represent `message`, which never happens for the messages of
-/// [`protocol`].
-pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
-    postcard::to_vec(message).map_err(|error| error.to_string())
-}
-
-/// Decodes a message that [`encode`] has written.
-///
-/// # Errors
-/// Fails if the bytes are not an encoded `T`.
-pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    postcard::from_bytes(bytes).map_err(|error| error.to_string())
-}
+pub use client::parse_replicas;
+pub use shell::{ShellCommand, split_commands, split_words};

@@ -8,7 +8,7 @@
 use serde::Serialize;
 
 use crate::protocol::Nanos;
-use crate::queries::activity::KeyRange;
+use crate::protocol::queries::activity::KeyRange;
 
 /// The invocation and completion times of a call, and the revision in its response.
 #[derive(Clone, Copy, Debug, Default)]

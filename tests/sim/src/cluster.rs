@@ -185,7 +185,7 @@ impl Cluster {
                 && node.voters.contains(&node.member)
                 && Some(node.applied) == applied
                 && !self.checks.borrow().corruption.may_be_corrupt(node.id)
-                && !self.lab.conductor.has_membership_change(node.id)
+                && !self.lab.conductor.simulation().membership.is_changing(node.id)
         };
         leader_of(&state).is_some() && state.nodes.iter().all(is_healthy)
     }
@@ -234,7 +234,7 @@ impl Cluster {
         let is_intact = |view: &NodeView| {
             view.condition == Condition::Up
                 && view.role != Role::Learner
-                && !self.lab.conductor.has_membership_change(view.id)
+                && !self.lab.conductor.simulation().membership.is_changing(view.id)
                 && self.members.get(&view.id).is_some_and(|member| member.data_loss_index.is_none())
         };
         let have_started = self.membership.borrow().newest().iter().all(|voter| voter.has_started);
@@ -473,8 +473,9 @@ impl Cluster {
             // majority may be needed to commit its own removal.
             let is_needed = self.healed.as_ref().is_some_and(|healed| healed.contains(&view.id));
             let waits = view.condition != Condition::Up
-                && (is_needed || self.lab.conductor.awaits_promotion(view.id));
-            if self.lab.conductor.has_membership_change(view.id) && !waits {
+                && (is_needed
+                    || self.lab.conductor.simulation().membership.awaits_promotion(view.id));
+            if self.lab.conductor.simulation().membership.is_changing(view.id) && !waits {
                 continue;
             }
             match &view.condition {

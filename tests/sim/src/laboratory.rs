@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_core::trace::{Event, Note};
-use coracle_lab::conductor::{BootConfig, Conductor, DiskImage, Task};
+use coracle_lab::conductor::Conductor;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::node::{NodeProcess, step_bytes};
 use coracle_lab::protocol::{
-    Action, Frame, Lab, LabResponse, Nanos, NodeNumber, NodeView, OutputStream, Report, Request,
-    Settings, Speed, StepInput, StepOutput, StorageKind,
+    Action, DiskImage, Frame, Lab, LabResponse, Nanos, NodeNumber, NodeView, OutputStream, Report,
+    Request, Settings, Speed, StepInput, StepOutput, StorageKind, Task,
 };
 
 use crate::panics::catch;
@@ -175,23 +176,24 @@ impl Laboratory {
                             {
                                 observer(node, Observation::OpenedLog(disk));
                             }
-                            self.conductor.on_step_output(node, output);
+                            self.conductor.on_step(node, Ok(output));
                         }
                         Err(message) => {
                             // Dropping the process could panic again, since it stopped in the
                             // middle of a step.
                             std::mem::forget(self.processes.remove(&node));
                             observer(node, Observation::Panicked(&message));
-                            self.conductor.on_process_failure(node, message);
+                            self.conductor.on_step(node, Err(message));
                         }
                     }
                     return;
                 }
                 // Round-trip the input through its encoding, as between the browser's Web Workers.
-                let bytes = coracle_lab::encode(&input).expect("inputs can be encoded");
+                let bytes = coracle_lab::protocol::encode(&input).expect("inputs can be encoded");
                 let output = step_bytes(process, &bytes).expect("the process takes its input");
-                let output = coracle_lab::decode(&output).expect("outputs can be decoded");
-                self.conductor.on_step_output(node, output);
+                let output =
+                    coracle_lab::protocol::decode(&output).expect("outputs can be decoded");
+                self.conductor.on_step(node, Ok(output));
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use coracle_lab::conductor::BootConfig;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::protocol::{Action, Condition, Lab, NetworkChange, NodeView, Report, Request};
 
 use super::archive::write;

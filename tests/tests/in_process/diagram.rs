@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use coracle_core::platform::SplitMix64;
+use coracle_lab::protocol::queries::diagram::TimeRange;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Action, LabResponse, Request, Rule};
-use coracle_lab::queries::diagram::TimeRange;
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::Value;
 

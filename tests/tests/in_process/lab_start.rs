@@ -1,8 +1,8 @@
 //! Tests that a laboratory cluster starts and fails over as the Raft paper and the server do.
 
 use coracle_core::trace::Event;
+use coracle_lab::protocol::queries::{LogQuery, Query, QueryResult};
 use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, Request, Settings, TraceEventKind};
-use coracle_lab::queries::{LogQuery, Query, QueryResult};
 use coracle_tests::laboratory::{Laboratory, settings};
 
 #[test]

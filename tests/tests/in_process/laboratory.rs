@@ -1,7 +1,7 @@
 //! Tests the laboratory without a browser: real nodes in virtual time.
 
 use coracle_core::trace::Event;
-use coracle_lab::conductor::BootConfig;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::protocol::{
     Action, Condition, Lab, LabResponse, Network, NetworkChange, Record, Report, Request, Settings,
     TraceEventKind,

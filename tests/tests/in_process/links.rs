@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use coracle_core::platform::SplitMix64;
-use coracle_lab::conductor::BootConfig;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::protocol::{
     Action, ClientSetup, LabResponse, NetworkChange, Program, ReplayOutcome, Report, Request,
 };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use coracle_core::trace::Role;
-use coracle_lab::conductor::DiskImage;
+use coracle_lab::protocol::DiskImage;
 use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber, NodeView, Settings};
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use rand::rngs::StdRng;

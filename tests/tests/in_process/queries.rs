@@ -1,7 +1,7 @@
 //! Tests queries of the laboratory's cluster, and running until a condition holds.
 
+use coracle_lab::protocol::queries::Query;
 use coracle_lab::protocol::{Action, LabResponse, Request};
-use coracle_lab::queries::Query;
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::{Value, json};
 

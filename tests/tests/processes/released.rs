@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_lab::conductor::Experiment;
+use coracle_lab::experiment::Experiment;
 use coracle_lab::protocol::{LabResponse, ReplayOutcome, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use coracle_tests::released::archive::{read, unpack};

@@ -4,7 +4,7 @@ use coracle_api::console::{Cluster, Entry, Member, ProcessState, Report};
 use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::leadership::cannot_reach;
 use coracle_ctl::findings::observation::{Observation, Trend};
-use coracle_lab::conductor::entry_label;
+use coracle_lab::describe::entry_label;
 use coracle_lab::protocol::{
     Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, PutRejection,
 };

@@ -16,8 +16,8 @@ mod values;
 use std::future::Future;
 use std::pin::Pin;
 
+use coracle_lab::protocol::queries::ClusterState;
 use coracle_lab::protocol::{LabResponse, NodeNumber, ReplayOutcome, Request, Settings, Speed};
-use coracle_lab::queries::ClusterState;
 use js_sys::{Function, Object, Promise, Reflect};
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::prelude::*;

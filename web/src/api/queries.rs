@@ -1,9 +1,9 @@
 //! The calls that read the state of the laboratory, and those that wait for a condition.
 
+use coracle_lab::protocol::queries::diagram::{Exchange, TimeRange};
+use coracle_lab::protocol::queries::{ClusterState, Query, QueryResult};
 use coracle_lab::protocol::{Flight, Record};
 use coracle_lab::protocol::{Lab, LabResponse, MILLISECOND, Request, Speed};
-use coracle_lab::queries::diagram::{Exchange, TimeRange};
-use coracle_lab::queries::{ClusterState, Query, QueryResult};
 use js_sys::{Function, Promise};
 use serde_json::json;
 use serde_json::{Map, Value};

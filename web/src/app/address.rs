@@ -8,7 +8,7 @@
 //! The cluster that is not shown is suspended, with its terminal and its timeline. A URL replaces a
 //! guest in which the visitor has written only after a confirmation.
 
-use coracle_lab::conductor::Experiment;
+use coracle_lab::experiment::Experiment;
 use coracle_lab::protocol::{Request, Settings, StorageKind};
 use coracle_lessons::play::run_link;
 use yew::platform::spawn_local;

@@ -103,7 +103,7 @@ impl Connection {
         self.is_flush_scheduled.set(false);
         let Some(worker) = self.worker() else { return };
         // Encoding our own types cannot fail.
-        if let Ok(bytes) = coracle_lab::encode(&self.outbox.take()) {
+        if let Ok(bytes) = coracle_lab::protocol::encode(&self.outbox.take()) {
             let array = Uint8Array::from(bytes.as_slice());
             let _ = worker.post_message_with_transfer(&array, &Array::of1(&array.buffer()));
         }
@@ -152,7 +152,7 @@ impl Connection {
         let mut reports = match message.as_string() {
             Some(reason) if self.has_started.get() => fatal(FatalReason::Broken(reason)),
             Some(reason) => fatal(FatalReason::NotStarted(reason)),
-            None => coracle_lab::decode(&Uint8Array::new(message).to_vec())
+            None => coracle_lab::protocol::decode(&Uint8Array::new(message).to_vec())
                 .unwrap_or_else(|error| fatal(FatalReason::OtherBuild(error))),
         };
         reports.retain_mut(|report| self.route(report));

@@ -9,8 +9,8 @@ mod connection;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{LabResponse, Nanos, NodeNumber, Report, Request, Speed};
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::run_link;
 use futures_channel::oneshot;
 use js_sys::{Array, Object};

@@ -2,7 +2,7 @@
 //! the console uses the defaults.
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lab::queries::activity::Call;
+use coracle_lab::protocol::queries::activity::Call;
 use coracle_lessons::symbol::{Focus, Symbol};
 use coracle_ring::geometry;
 

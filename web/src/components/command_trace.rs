@@ -1,7 +1,7 @@
 //! The panel that traces a command through the cluster, and says what it is waiting for.
 
-use coracle_lab::queries::requests::{RequestStep, RequestTrace};
-use coracle_lab::queries::{Query, QueryResult, RequestsQuery};
+use coracle_lab::protocol::queries::requests::{RequestStep, RequestTrace};
+use coracle_lab::protocol::queries::{Query, QueryResult, RequestsQuery};
 use yew::prelude::*;
 
 use super::tooltips::with_hover_tips;

@@ -1,6 +1,6 @@
 //! The log table, extended with data that only the site's engine and lessons have.
 
-use coracle_lab::queries::{LogQuery, Query, QueryResult};
+use coracle_lab::protocol::queries::{LogQuery, Query, QueryResult};
 use yew::prelude::*;
 
 use crate::cluster_view::components::log_table::{EntryCommands, LogTable};

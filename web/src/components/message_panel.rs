@@ -1,7 +1,7 @@
 //! The panel for a message in flight: its actions and its fields.
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
-use coracle_lab::queries::{Query, QueryResult};
 use yew::prelude::*;
 
 use crate::cluster_view::{DETAILS_ID, Selection};

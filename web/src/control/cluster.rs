@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use coracle_lab::availability::fallback_node;
-use coracle_lab::conductor::Experiment;
+use coracle_lab::experiment::Experiment;
 use coracle_lab::protocol::{
     Action, LabResponse, NodeNumber, Request, Settings, Speed, StorageKind, StorageReason,
 };

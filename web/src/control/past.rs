@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{LabResponse, Request};
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::past::{self, PastJob};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};

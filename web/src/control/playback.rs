@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Nanos, Request, Speed, StepUnit};
-use coracle_lab::queries::{Query, QueryResult};
 use yew::platform::spawn_local;
 
 use super::{Director, EngineDriver, Store};

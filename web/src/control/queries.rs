@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use coracle_lab::queries::{Query, QueryResult};
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

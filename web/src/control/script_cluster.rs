@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::mem;
 use std::pin::pin;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{
     Action, Lab, LabResponse, LessonMode, MILLISECOND, Nanos, NodeNumber, Request, Settings, Speed,
 };
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::script::Command;

@@ -1,7 +1,7 @@
 //! The panel that compares the keys of the nodes at any revision.
 
+use coracle_lab::protocol::queries::{Keys, KeysQuery, Lease, NodeQuery, Query, QueryResult};
 use coracle_lab::protocol::{Condition, NodeNumber};
-use coracle_lab::queries::{Keys, KeysQuery, Lease, NodeQuery, Query, QueryResult};
 use yew::prelude::*;
 
 use crate::control::{QueryResults, use_past_queries, use_queries, use_slice};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lab::queries::{Key, Keys};
+use coracle_lab::protocol::queries::{Key, Keys};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct KeyTable {

@@ -1,7 +1,7 @@
 //! Draws a client or a terminal command in a picture. Clicking a client opens its actions.
 
+use coracle_lab::protocol::queries::activity::RequestOrigin;
 use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
-use coracle_lab::queries::activity::RequestOrigin;
 use yew::prelude::*;
 
 use super::scene::Scene;

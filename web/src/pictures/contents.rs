@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::activity::{Activity, Transaction};
+use coracle_lab::protocol::queries::{Key, KeysQuery, NodeQuery, Query, QueryResult};
 use coracle_lab::protocol::{Condition, Nanos};
-use coracle_lab::queries::activity::{Activity, Transaction};
-use coracle_lab::queries::{Key, KeysQuery, NodeQuery, Query, QueryResult};
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;

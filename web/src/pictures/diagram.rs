@@ -1,8 +1,8 @@
 //! The container for the space-time diagram. `www/diagram.js` draws it, and is loaded when it is
 //! first shown.
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{MILLISECOND, Speed};
-use coracle_lab::queries::{Query, QueryResult};
 use wasm_bindgen_futures::spawn_local;
 use yew::prelude::*;
 

@@ -1,7 +1,7 @@
 //! Draws the keys in sorted order, and the range that the terminal's latest request covers.
 
 use coracle_lab::protocol::Method;
-use coracle_lab::queries::activity::{Call, KeyRange};
+use coracle_lab::protocol::queries::activity::{Call, KeyRange};
 use yew::prelude::*;
 
 use super::scene::Scene;

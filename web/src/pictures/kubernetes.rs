@@ -2,8 +2,8 @@
 //! desired state, the actual pods, and the controllers between them.
 
 use coracle_lab::parse_replicas;
+use coracle_lab::protocol::queries::Key;
 use coracle_lab::protocol::{ClientView, Program};
-use coracle_lab::queries::Key;
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -1,8 +1,8 @@
 //! Draws the leases, each with the client that renews it, its remaining TTL, and its keys.
 
+use coracle_lab::protocol::queries::Lease;
+use coracle_lab::protocol::queries::activity::LeaseActivity;
 use coracle_lab::protocol::{ClientView, Program};
-use coracle_lab::queries::Lease;
-use coracle_lab::queries::activity::LeaseActivity;
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -1,9 +1,9 @@
 //! Draws locks and elections as queues of waiters. A waiter is a key `NAME/LEASE` attached to that
 //! lease, and its create revision is both its queue position and its fencing token.
 
+use coracle_lab::protocol::queries::Key;
+use coracle_lab::protocol::queries::activity::RequestOrigin;
 use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Program};
-use coracle_lab::queries::Key;
-use coracle_lab::queries::activity::RequestOrigin;
 use yew::prelude::*;
 
 use super::scene::Scene;

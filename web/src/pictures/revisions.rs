@@ -2,8 +2,8 @@
 //! latest read and the watchers.
 
 use coracle_lab::protocol::Method;
-use coracle_lab::queries::activity::{KeyRange, Watcher};
-use coracle_lab::queries::history::{KeyHistory, KeyVersion};
+use coracle_lab::protocol::queries::activity::{KeyRange, Watcher};
+use coracle_lab::protocol::queries::history::{KeyHistory, KeyVersion};
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -4,10 +4,10 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::activity::{Activity, Call, RequestOrigin};
+use coracle_lab::protocol::queries::history::StoreHistory;
+use coracle_lab::protocol::queries::{Key, Lease};
 use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
-use coracle_lab::queries::activity::{Activity, Call, RequestOrigin};
-use coracle_lab::queries::history::StoreHistory;
-use coracle_lab::queries::{Key, Lease};
 use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::lesson::{Step, Text};
 use coracle_lessons::script::{Command, Instruction};

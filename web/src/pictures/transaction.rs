@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use coracle_lab::queries::Key;
-use coracle_lab::queries::activity::{Comparison, Operand, Operator, Transaction};
+use coracle_lab::protocol::queries::Key;
+use coracle_lab::protocol::queries::activity::{Comparison, Operand, Operator, Transaction};
 use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::script::Command;
 use yew::prelude::*;

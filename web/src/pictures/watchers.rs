@@ -1,7 +1,7 @@
 //! Draws the watchers, each with the events that it has received.
 
+use coracle_lab::protocol::queries::activity::{WatchEvent, Watcher};
 use coracle_lab::protocol::{ClientView, Condition};
-use coracle_lab::queries::activity::{WatchEvent, Watcher};
 use coracle_lab::shell::CommandPurpose;
 use yew::prelude::*;
 

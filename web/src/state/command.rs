@@ -149,7 +149,7 @@ fn candidates(before: &str, word: &str) -> Vec<String> {
     if has_arguments {
         return Vec::new();
     }
-    let tools = coracle_lab::conductor::TOOL_NAMES.into_iter().filter(|_| words.is_empty());
+    let tools = coracle_lab::shell::TOOL_NAMES.into_iter().filter(|_| words.is_empty());
     command.commands.iter().map(|command| command.name).chain(tools).map(Into::into).collect()
 }
 

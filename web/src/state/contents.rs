@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use coracle_lab::queries::activity::Activity;
-use coracle_lab::queries::history::StoreHistory;
-use coracle_lab::queries::{Key, Lease};
+use coracle_lab::protocol::queries::activity::Activity;
+use coracle_lab::protocol::queries::history::StoreHistory;
+use coracle_lab::protocol::queries::{Key, Lease};
 
 use super::time::PastMoment;
 

@@ -1,6 +1,6 @@
 //! Derives the cluster view's display options from the state.
 
-use coracle_lab::queries::activity::Call;
+use coracle_lab::protocol::queries::activity::Call;
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::play::recording::LatestCall;
 use coracle_lessons::symbol::{Focus, Symbol};

@@ -1,7 +1,7 @@
 //! Raft messages with the field names of the paper's Figure 2, and the reasons for replies.
 
+use coracle_lab::protocol::queries::diagram::Exchange;
 use coracle_lab::protocol::{AppendResult, Flight, LogId, MessageKind, RaftMessage};
-use coracle_lab::queries::diagram::Exchange;
 
 use super::{MemberNames, node_capitalized, trace};
 

@@ -63,8 +63,8 @@ pub(crate) fn stale_note(is_past: bool) -> &'static str {
 
 pub(crate) mod keys {
     use coracle_lab::protocol::Method;
-    use coracle_lab::queries::activity::{Call, KeyRange};
-    use coracle_lab::queries::history::StoreHistory;
+    use coracle_lab::protocol::queries::activity::{Call, KeyRange};
+    use coracle_lab::protocol::queries::history::StoreHistory;
 
     use super::{abbreviate, plural};
 
@@ -119,8 +119,8 @@ pub(crate) mod keys {
 }
 
 pub(crate) mod revisions {
-    use coracle_lab::queries::Key;
-    use coracle_lab::queries::history::{KeyHistory, KeyVersion, StoreHistory};
+    use coracle_lab::protocol::queries::Key;
+    use coracle_lab::protocol::queries::history::{KeyHistory, KeyVersion, StoreHistory};
 
     use super::{DELETED, NOT_WRITTEN, abbreviate, value};
 
@@ -190,7 +190,7 @@ pub(crate) mod revisions {
 }
 
 pub(crate) mod leases {
-    use coracle_lab::queries::Lease;
+    use coracle_lab::protocol::queries::Lease;
 
     use super::plural;
 
@@ -244,7 +244,7 @@ pub(crate) mod leases {
 
 pub(crate) mod watchers {
     use coracle_lab::protocol::NodeNumber;
-    use coracle_lab::queries::activity::Watcher;
+    use coracle_lab::protocol::queries::activity::Watcher;
 
     use super::{abbreviate, plural};
 
@@ -290,7 +290,7 @@ pub(crate) mod watchers {
 }
 
 pub(crate) mod transaction {
-    use coracle_lab::queries::activity::{Comparison, Operand, Operator, Reply};
+    use coracle_lab::protocol::queries::activity::{Comparison, Operand, Operator, Reply};
 
     use super::abbreviate;
 
@@ -356,7 +356,7 @@ pub(crate) mod transaction {
 }
 
 pub(crate) mod queue {
-    use coracle_lab::queries::Key;
+    use coracle_lab::protocol::queries::Key;
 
     use super::abbreviate;
 

@@ -1,11 +1,11 @@
 //! The labels in the picture of the cluster: entries, messages, votes, and the terminal's call.
 
 use coracle_core::trace::Role;
+use coracle_lab::protocol::queries::activity::Call;
 use coracle_lab::protocol::{
     AppendResult, ElectionStall, Flight, Lab, LastWrite, MILLISECOND, MessageKind, NodeNumber,
     RaftMessage,
 };
-use coracle_lab::queries::activity::Call;
 
 use super::logs::NO_OP;
 use super::pictures::ellipsize;

@@ -2,7 +2,7 @@
 
 use coracle_lab::availability::Isolation;
 use coracle_lab::protocol::NodeNumber;
-use coracle_lab::queries::requests::{RequestStep, RequestStepKind, RequestTrace};
+use coracle_lab::protocol::queries::requests::{RequestStep, RequestStepKind, RequestTrace};
 
 use super::{join_list, node, node_capitalized, nodes};
 

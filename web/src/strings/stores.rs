@@ -1,7 +1,7 @@
 //! The strings for the panel that compares the key-value stores of all nodes.
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lab::queries::{Key, Lease, QueryError};
+use coracle_lab::protocol::queries::{Key, Lease, QueryError};
 
 use super::{node_capitalized, quoted_bytes};
 use crate::model::stores::KeyCell;

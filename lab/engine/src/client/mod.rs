@@ -8,7 +8,6 @@ mod operator;
 mod program;
 mod rpc;
 mod terminal;
-mod words;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,11 +28,11 @@ use self::files::SavedFiles;
 pub(crate) use self::operator::MembershipChange;
 pub(crate) use self::program::SharedProgramState;
 pub use self::program::parse_replicas;
-pub use self::rpc::CONNECTION_REFUSED;
 use self::rpc::{LabClient, LeaseIds, SharedWire};
 use self::terminal::{Outbox, Stdin, Terminal};
-pub use self::words::split as split_words;
 use crate::protocol::{Body, ClientSetup, Nanos, NodeNumber, OutputStream, Report};
+use crate::seeds::derive_seed;
+use crate::shell::{TOOLS_HELP, split_words};
 
 /// Program names that may precede a command.
 const PROGRAM_NAMES: [&str; 2] = ["etcdctl", "coracle-ctl"];
@@ -94,7 +93,7 @@ impl ClientProcess {
         nodes: Vec<NodeNumber>,
         input: Option<Vec<String>>,
     ) {
-        let mut words = match words::split(line) {
+        let mut words = match split_words(line) {
             Ok(words) => words,
             Err(message) => return self.reject_command(id, &message),
         };
@@ -118,7 +117,7 @@ impl ClientProcess {
             let words = words.into_iter().map(String::into_bytes).collect();
             let code = coracle_ctl::run(words, &terminal).await;
             if lists_commands {
-                terminal.stdout(crate::conductor::TOOLS_HELP.as_bytes());
+                terminal.stdout(TOOLS_HELP.as_bytes());
             }
             outbox.borrow_mut().push(Report::Exit { id, code });
             FinishedTask::Command { id }
@@ -208,7 +207,7 @@ impl ClientProcess {
     }
 
     fn lease_ids(&self, command: u64) -> LeaseIds {
-        Rc::new(RefCell::new(SplitMix64(crate::conductor::derive_seed(self.seed, command))))
+        Rc::new(RefCell::new(SplitMix64(derive_seed(self.seed, command))))
     }
 
     /// Sets the first call ID, so that IDs do not collide with those of an earlier process of the

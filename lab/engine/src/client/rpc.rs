@@ -21,14 +21,11 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
+use crate::protocol::{Body, CONNECTION_REFUSED, ClientIdentity, Method, NodeNumber};
 
 /// gRPC's status code `Unavailable`.
 const UNAVAILABLE: u32 = 14;
 const INTERNAL: u32 = 13;
-/// The error message for a node whose process is not running. The request was definitely not
-/// executed.
-pub const CONNECTION_REFUSED: &str = "connection refused";
 /// The delay before a refused connection is retried.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 

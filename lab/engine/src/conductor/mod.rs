@@ -1,227 +1,59 @@
-//! The conductor: virtual time, the network between the nodes, and the user's actions.
+//! The conductor: drives a [`Simulation`] at the pace that the web UI asks for, and answers its
+//! requests.
 //!
 //! Its host (a Web Worker, or a native test) requests [`Task`]s, executes them, and reports the
 //! results.
-//!
-//! A *round* is a period of virtual time that is shorter than the fastest message. Within it, no
-//! node can affect another, so all nodes run in parallel (conservative lookahead). Afterwards, the
-//! conductor sorts their outputs by time, node, and the order within the node. The trace therefore
-//! depends only on the seed and the actions, and not on the length of the rounds or on which node
-//! finished first.
-//!
-//! Actions are executed between rounds, after all events scheduled for the same virtual time.
 
-mod actions;
-mod activity;
-mod bandwidth;
-mod check;
-mod clients;
-mod describe;
-mod diagram;
-mod entry_labels;
-mod experiment;
-mod history;
-pub(crate) mod labels;
-mod lesson;
-mod logs;
-mod network;
-mod nodes;
-mod operations;
-mod outcome;
-mod pace;
-mod packed;
-mod process_logs;
+mod outbox;
 mod queries;
-mod replay;
-mod request_tracer;
-mod response_checker;
-mod round;
-mod rules;
-mod script;
-mod slow_motion;
-mod tools;
-mod trace;
-mod view;
+mod requests;
+mod resolve;
+mod saving;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
-use coracle_core::platform::SplitMix64;
-use serde::{Deserialize, Serialize};
-
-use self::activity::ActivityRecorder;
-use self::check::SafetyChecker;
-use self::clients::SimulatedClients;
-pub(crate) use self::clients::is_client;
-pub use self::experiment::Experiment;
-use self::experiment::{ClusterMetadata, NodeMetadata};
-use self::history::EventHistory;
-pub use self::labels::default_entry_label as entry_label;
-use self::lesson::LessonCalls;
-use self::logs::RaftLogs;
-use self::network::Links;
-use self::nodes::NodeState;
-use self::outcome::SaveAs;
-use self::pace::Pacer;
-use self::process_logs::ProcessLogs;
-use self::queries::PendingQueries;
-use self::replay::{IssuedIds, Replay};
-pub use self::replay::{Player, with_seeded_leaders};
-use self::request_tracer::RequestTracer;
-use self::round::InFlightPacket;
-use self::script::Script;
-pub use self::script::Step;
-use self::slow_motion::Slowdown;
-pub use self::tools::{TOOL_NAMES, TOOLS_HELP, is_tool};
-use self::trace::Trace;
-use crate::client::{ClientProcess, MembershipChange};
+use self::outbox::Outbox;
+use self::queries::{Answer, DigestPurpose, PendingQueries};
+use crate::experiment::BootConfig;
+use crate::pace::Pacer;
+use crate::protocol::queries::QueryResult;
 use crate::protocol::{
-    Action, Condition, Flight, Input, LabResponse, LessonMode, MAX_NODES, MessageKind, Nanos,
-    NodeNumber, NodeSetup, PacketId, Record, Report, Request, Settings, Speed, StepInput,
-    TimeoutBand, TraceEventKind,
+    Action, Frame, Lab, LabResponse, MILLISECOND, Nanos, NodeNumber, Report, Request, Speed,
+    StepOutput, Task,
 };
-use crate::queries::Query;
-
-/// The files on a disk, by name.
-pub type DiskImage = BTreeMap<String, Vec<u8>>;
-
-/// The settings and initial disks with which an experiment starts.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct BootConfig {
-    pub settings: Settings,
-    /// The cluster metadata from the last [`Task::SaveMetadata`], if the disks belong to an earlier
-    /// cluster.
-    pub memory: Option<String>,
-    pub disks: BTreeMap<NodeNumber, DiskImage>,
-}
-
-impl BootConfig {
-    /// Whether the disks are those of an earlier cluster, and most of its nodes have a log.
-    pub fn has_cluster(&self) -> bool {
-        let memory = self
-            .memory
-            .as_deref()
-            .and_then(|text| serde_json::from_str::<ClusterMetadata>(text).ok());
-        let mut nodes = memory.map(|memory| memory.nodes).unwrap_or_default();
-        nodes.retain(|node| !node.disk_lost && !node.promote);
-        let is_log =
-            |(name, data): (&String, &Vec<u8>)| name.starts_with("wal-") && !data.is_empty();
-        let disks = nodes.iter().filter_map(|node| self.disks.get(&node.number));
-        disks.filter(|disk| disk.iter().any(is_log)).count() >= nodes.len().div_ceil(2).max(1)
-    }
-}
-
-/// A task for the host, which must preserve the order of tasks.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Task {
-    /// Create a new process for the node. With `image`, replace the content of its disk first.
-    Spawn { node: NodeNumber, image: Option<DiskImage> },
-    /// Kill the node's process immediately, and keep its disk.
-    Kill { node: NodeNumber },
-    /// Delete the node's disk.
-    DeleteDisk { node: NodeNumber },
-    /// Run the node's process, and report with [`Conductor::on_step_output`] or
-    /// [`Conductor::on_process_failure`].
-    Step { node: NodeNumber, input: StepInput },
-    /// Query the node's process without running it, and report with [`Conductor::on_query_result`].
-    Query { node: NodeNumber, query: Query },
-    /// Persist this serialized cluster metadata alongside the disks.
-    SaveMetadata(String),
-}
+use crate::replay::{Player, ReplayStep, Replayer, outcome_digest};
+use crate::simulation::{Playback, Round, Simulation};
 
 /// A running experiment.
 pub struct Conductor {
-    boot: BootConfig,
-    boots: u64,
-    /// All events up to this time have been handled.
-    now: Nanos,
+    simulation: Simulation,
+    /// The round whose steps the host is running.
+    round: Option<Round>,
     pacer: Pacer,
-    nodes: BTreeMap<NodeNumber, NodeState>,
-    /// How many times each removed node had been started. A new node with the same number continues
-    /// the count, so that its random numbers and messages are different.
-    removed_incarnations: BTreeMap<NodeNumber, u32>,
-    /// The members with which the cluster was bootstrapped.
-    initial_members: Vec<NodeNumber>,
-    /// The client process that runs terminal commands and membership changes.
-    client: ClientProcess,
-    /// The simulated clients.
-    clients: SimulatedClients,
-    /// The membership changes in progress.
-    membership_changes: Vec<MembershipChange>,
-    /// The timeout after which the first attempts at a membership change are cancelled; see
-    /// [`Action::CancelChanges`].
-    cancel_changes: Option<u32>,
-    /// Whether nodes start with self-healing enabled; see [`Action::SelfHealing`].
-    self_healing: bool,
-    links: Links,
-    rules: rules::DisabledRules,
-    /// The packets in flight, by arrival time and ID.
-    packets_in_flight: BTreeMap<(Nanos, PacketId), InFlightPacket>,
-    /// The arrival time of each packet in flight.
-    arrival_times: BTreeMap<PacketId, Nanos>,
-    next_packet: PacketId,
-    /// The message kind of each open call between members, by caller, receiver and call ID.
-    peer_calls: BTreeMap<(NodeNumber, NodeNumber, u64), MessageKind>,
-    round: Option<round::Round>,
-    /// Deferred effects of earlier rounds, by time and sequence number.
-    deferred: BTreeMap<(Nanos, u64), round::DeferredEffect>,
-    next_deferred_id: u64,
-    tasks: VecDeque<Task>,
-    requests: VecDeque<Request>,
-    script: Script,
-    issued_ids: IssuedIds,
-    /// The only node that may campaign, while a replay steers the elections.
-    only_candidate: Option<NodeNumber>,
-    /// The loaded experiment, as long as its replay has not reproduced it and the user has not
-    /// acted. It is saved instead of the replay, so that nothing in it is lost.
-    unreproduced: Option<Box<Experiment>>,
-    /// The replay in progress, if any.
-    replay: Option<Replay>,
-    trace: Trace,
-    history: EventHistory,
-    logs: RaftLogs,
-    process_logs: ProcessLogs,
-    /// Traces the steps of clients' requests through the cluster.
-    request_tracer: RequestTracer,
-    /// Records the data for the diagrams. `None` unless the web UI displays the experiment.
-    recorder: Option<ActivityRecorder>,
-    lesson_calls: LessonCalls,
+    replayer: Replayer,
     queries: PendingQueries,
-    checker: SafetyChecker,
-    /// The highest commit index so far; see
-    /// [`Lab::highest_commit`](crate::protocol::Lab::highest_commit).
-    highest_commit: u64,
-    /// The highest revision that any node has had, also in a cluster that was replaced since.
-    highest_revision: i64,
-    reports: Vec<Report>,
-    /// Whether a new UI frame must be reported, because the experiment has started or the speed was
-    /// set since the last frame.
-    is_frame_due: bool,
-    /// The pending [`Request::Frame`]s, each with the virtual time limit that applied when the
-    /// request was handled.
-    frame_requests: Vec<(u64, Nanos)>,
-    sent_messages: VecDeque<Flight>,
-    lost_messages: Vec<(PacketId, Nanos)>,
-    delayed_messages: Vec<(PacketId, Nanos)>,
-    /// The nodes whose store hashes are outstanding, and the requests that wait for all hashes.
-    pending_hashes: BTreeSet<NodeNumber>,
-    hash_requests: Vec<u64>,
-    /// Maps the conductor's IDs for terminal commands to the web UI's IDs.
-    command_ids: BTreeMap<u64, u64>,
-    /// The same for the commands that have exited.
-    exited_command_ids: BTreeMap<u64, u64>,
-    next_command: u64,
+    requests: VecDeque<Request>,
+    outbox: Outbox,
 }
 
 impl Conductor {
     /// A new experiment at virtual time zero, at the speed of real time.
     pub fn new(boot: BootConfig) -> Conductor {
-        Conductor::with_speed(boot, Speed::Rate(1.0))
+        Conductor {
+            simulation: Simulation::new(boot),
+            round: None,
+            pacer: Pacer::new(Speed::Rate(1.0)),
+            replayer: Replayer::default(),
+            queries: PendingQueries::default(),
+            requests: VecDeque::new(),
+            outbox: Outbox::default(),
+        }
     }
 
-    /// Enables recording of the data for the web UI's diagrams: labels, and [`Query::Activity`].
+    /// Enables recording of the data for the web UI's diagrams: labels, and `Query::Activity`.
     #[must_use]
     pub fn with_pictures(mut self) -> Conductor {
-        self.recorder = Some(ActivityRecorder::default());
+        self.simulation.observer.enable_pictures();
         self
     }
 
@@ -233,89 +65,13 @@ impl Conductor {
         self
     }
 
-    fn with_speed(boot: BootConfig, speed: Speed) -> Conductor {
-        let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
-        let memory = memory.unwrap_or_else(|| ClusterMetadata::of_new_cluster(&boot.settings));
-        let seed = derive_seed(boot.settings.seed, memory.boots);
-        let mut conductor = Conductor {
-            now: 0,
-            pacer: Pacer::new(speed),
-            nodes: BTreeMap::new(),
-            removed_incarnations: BTreeMap::new(),
-            initial_members: memory.initial,
-            client: ClientProcess::new(seed),
-            clients: SimulatedClients::default(),
-            membership_changes: Vec::new(),
-            cancel_changes: None,
-            highest_commit: 0,
-            highest_revision: 0,
-            self_healing: false,
-            links: Links::new(seed, boot.settings.network),
-            rules: rules::DisabledRules::default(),
-            boots: memory.boots,
-            boot,
-            packets_in_flight: BTreeMap::new(),
-            arrival_times: BTreeMap::new(),
-            next_packet: 1,
-            peer_calls: BTreeMap::new(),
-            round: None,
-            deferred: BTreeMap::new(),
-            next_deferred_id: 0,
-            tasks: VecDeque::new(),
-            requests: VecDeque::new(),
-            script: Script::default(),
-            issued_ids: IssuedIds::default(),
-            only_candidate: None,
-            unreproduced: None,
-            replay: None,
-            trace: Trace::default(),
-            history: EventHistory::default(),
-            logs: RaftLogs::default(),
-            process_logs: ProcessLogs::default(),
-            request_tracer: RequestTracer::default(),
-            recorder: None,
-            lesson_calls: LessonCalls::default(),
-            queries: PendingQueries::default(),
-            checker: SafetyChecker::default(),
-            reports: Vec::new(),
-            is_frame_due: true,
-            frame_requests: Vec::new(),
-            sent_messages: VecDeque::new(),
-            lost_messages: Vec::new(),
-            delayed_messages: Vec::new(),
-            pending_hashes: BTreeSet::new(),
-            hash_requests: Vec::new(),
-            command_ids: BTreeMap::new(),
-            exited_command_ids: BTreeMap::new(),
-            next_command: 1,
-        };
-        for node in memory.nodes {
-            let latency = conductor.boot.settings.disk_latency_us;
-            let mut state = NodeState::new(node.number, node.existing, latency);
-            state.disk_lost = node.disk_lost;
-            state.auto_promote = node.promote;
-            conductor.nodes.insert(node.number, state);
-        }
-        let (lost, whole): (Vec<NodeNumber>, Vec<NodeNumber>) =
-            conductor.nodes.keys().copied().partition(|number| conductor.nodes[number].disk_lost);
-        for number in whole {
-            let image = conductor.boot.disks.get(&number).cloned().unwrap_or_default();
-            conductor.spawn(number, Some(image));
-        }
-        lost.into_iter().for_each(|number| conductor.replace_member(number));
-        conductor
-    }
-
     /// Executes a queued [`Request::Start`] immediately, and returns false if there is none. Call
     /// this only before taking the first tasks; the previous experiment's nodes are then never
     /// spawned.
     pub fn skip_to_start(&mut self) -> bool {
         let index = self.requests.iter().position(|it| matches!(it, Request::Start { .. }));
-        let Some(Request::Start { settings }) = index.and_then(|at| self.requests.remove(at))
-        else {
-            return false;
-        };
-        self.restart_experiment(BootConfig { settings, ..BootConfig::default() }, self.pacer.speed);
+        let Some(start) = index.and_then(|at| self.requests.remove(at)) else { return false };
+        self.handle(start);
         true
     }
 
@@ -326,12 +82,12 @@ impl Conductor {
 
     /// Sets the real time, in milliseconds.
     pub fn tick(&mut self, real_ms: f64) {
-        self.pacer.tick(real_ms, self.now);
+        self.pacer.tick(real_ms, self.now());
     }
 
     /// Whether virtual time can advance without waiting for real time.
     pub fn is_busy(&self) -> bool {
-        self.replay.is_some() || self.pacer.is_busy() || !self.requests.is_empty()
+        self.is_replaying() || self.pacer.is_busy() || !self.requests.is_empty()
     }
 
     /// Whether time runs at full speed without a known end.
@@ -341,384 +97,312 @@ impl Conductor {
 
     /// Whether a run is being replayed.
     pub fn is_replaying(&self) -> bool {
-        self.replay.is_some()
+        self.replayer.player().is_some()
     }
 
     /// The virtual time.
     pub fn now(&self) -> Nanos {
-        self.now
+        self.simulation.now()
     }
 
-    pub fn settings(&self) -> &Settings {
-        &self.boot.settings
+    /// The current run, whose parts can be inspected.
+    pub fn simulation(&self) -> &Simulation {
+        &self.simulation
     }
 
-    /// How many elections have had a winner.
-    pub fn election_count(&self) -> usize {
-        self.script.winners().count()
+    /// The current state of the laboratory, without the hashes of the stores.
+    pub fn lab(&self) -> Lab {
+        self.simulation.lab(self.playback())
     }
 
-    /// Whether a membership change for this node is in progress.
-    pub fn has_membership_change(&self, node: NodeNumber) -> bool {
-        self.membership_changes.iter().any(|operation| operation.node() == node)
-    }
-
-    /// Whether the node is a learner whose promotion is pending. It is already a member, so its
-    /// process can be started.
-    pub fn awaits_promotion(&self, node: NodeNumber) -> bool {
-        let of_node = self.membership_changes.iter().filter(|operation| operation.node() == node);
-        let mut promotions =
-            of_node.map(|operation| *operation == MembershipChange::Promote { node });
-        promotions.next() == Some(true) && promotions.all(|is_one| is_one)
-    }
-
-    /// Whether `caller` can call `other` and receive its responses.
-    pub fn can_call(&self, caller: NodeNumber, other: NodeNumber) -> bool {
-        self.links.can_call(caller, other)
-    }
-
-    /// Whether each of the two nodes can call the other and receive its responses.
-    pub fn are_connected(&self, one: NodeNumber, other: NodeNumber) -> bool {
-        self.links.can_call(one, other) && self.links.can_call(other, one)
-    }
-
-    /// Whether the link between two nodes has no faults and still has its initial settings.
-    pub fn is_link_healthy(&self, one: NodeNumber, other: NodeNumber) -> bool {
-        let usual = self.boot.settings.network;
-        self.are_connected(one, other) && self.links.has_settings((one, other), usual)
-    }
-
-    /// Handles the next request. Returns false if there is none.
-    fn handle_next_request(&mut self) -> bool {
-        let Some(request) = self.next_request() else { return false };
-        match request {
-            Request::Start { settings } => {
-                let speed = self.pacer.speed;
-                self.restart_experiment(BootConfig { settings, ..BootConfig::default() }, speed);
+    /// Returns the next tasks for the host, which may run steps of different nodes in parallel.
+    /// After reporting all results, the host must call this function again. If the list is empty,
+    /// the host must wait for the next tick or request.
+    pub fn next_tasks(&mut self) -> Vec<Task> {
+        while self.round.is_none() {
+            if self.simulation.cluster.has_tasks() {
+                return self.simulation.cluster.take_tasks();
             }
-            Request::Act { id, action } => {
-                let allowed = !matches!(
-                    action,
-                    Action::Exec { .. }
-                        | Action::Burst(_)
-                        | Action::Input { .. }
-                        | Action::Interrupt { .. }
-                        | Action::Failed { .. }
-                );
-                self.slow_down_for(&action);
-                let result = match allowed {
-                    true => self.act(action).map(|()| LabResponse::Nothing),
-                    false => Err("`act` does not accept this action".to_owned()),
-                };
-                self.respond(id, result);
+            // Handle all events at the current time before the user's next action. These include
+            // the immediate effects of the previous action.
+            if self.simulation.is_idle() && self.serve_next() {
+                continue;
             }
-            first @ Request::Exec { .. } => self.exec_burst(first),
-            Request::Input { id, line } => {
-                self.pacer.expect_request(self.now);
-                self.act_on_command(id, |id| Action::Input { id, line });
+            let limit = self.time_limit();
+            if self.simulation.apply_next_deferred(limit) {
+                self.simulation.snapshot_for_diagram(true, self.playback());
+                continue;
             }
-            Request::Interrupt { id } => self.act_on_command(id, |id| Action::Interrupt { id }),
-            Request::Run { id, millis } => self.run_for(id, millis),
-            Request::Speed(speed) => {
-                self.pacer.set_speed(speed, self.now);
-                self.is_frame_due = true;
+            match self.simulation.begin_round(limit, self.pacer.is_stepping()) {
+                Some((round, steps)) if steps.is_empty() => self.finish_round(round),
+                Some((round, steps)) => {
+                    self.forward_terminal_reports();
+                    self.round = Some(round);
+                    return steps;
+                }
+                None if self.advance_to(limit) => {}
+                None => break,
             }
-            Request::SlowMotion(mode) => self.pacer.slowdown = Slowdown::new(mode),
-            Request::Lesson(mode) => self.pacer.lesson = mode,
-            // Nothing to do: `next_request` has held this request back until the slow-motion
-            // messages arrived.
-            Request::CatchUp => {}
-            Request::Step(step) => {
-                self.pacer.set_speed(Speed::Paused, self.now);
-                self.pacer.step = Some(step);
+        }
+        Vec::new()
+    }
+
+    /// Takes the output of a node's step, or the reason why its process failed outside the
+    /// experiment.
+    pub fn on_step(&mut self, node: NodeNumber, result: Result<StepOutput, String>) {
+        let Some(round) = &mut self.round else { return };
+        round.on_step(node, result);
+        if let Some(round) = self.round.take_if(|round| round.is_complete()) {
+            self.finish_round(round);
+        }
+    }
+
+    /// Handles a node's result for a query.
+    pub fn on_query_result(&mut self, node: NodeNumber, result: Result<QueryResult, String>) {
+        let answer = self.queries.on_result(node, result);
+        self.on_answer(answer);
+    }
+
+    /// Returns the reports since the last call; with `frame`, also the state of the whole
+    /// laboratory.
+    pub fn reports(&mut self, frame: bool) -> Vec<Report> {
+        if frame {
+            let (records, omitted) = self.simulation.recording.take_frame_records();
+            let messages = self.simulation.observer.take_messages();
+            let frame = Frame {
+                lab: self.simulation.labelled_lab(self.playback()),
+                slow_rate: self.pacer.slow_rate(self.now()),
+                is_waiting: self.lesson_pause_time() == Some(self.now()),
+                is_hurried: false,
+                sent: messages.sent.into(),
+                lost: messages.lost,
+                delayed: messages.delayed,
+                records,
+                omitted,
+            };
+            self.outbox.push_frame(frame, self.reached_time());
+        }
+        self.outbox.take()
+    }
+
+    /// Whether the next reports must include a UI frame, even if one was sent very recently.
+    pub fn needs_frame(&self) -> bool {
+        // A lesson checks a command against the state that the web UI has when the command exits,
+        // so that state must be up to date.
+        let has_lesson_exit = self.pacer.is_in_lesson() && self.outbox.has_command_exit();
+        has_lesson_exit || self.outbox.needs_frame(self.reached_time())
+    }
+
+    /// The time up to which all events have been handled, or `None` while some are in progress. At
+    /// the time limit, all later times count as reached.
+    fn reached_time(&self) -> Option<Nanos> {
+        let is_quiet = self.round.is_none()
+            && self.simulation.is_idle()
+            && !self.simulation.cluster.has_tasks();
+        is_quiet.then(|| if self.now() < self.time_limit() { self.now() } else { Nanos::MAX })
+    }
+
+    fn playback(&self) -> Playback {
+        Playback { speed: self.pacer.speed(), replay_end: self.replayer.player().map(Player::end) }
+    }
+
+    /// The time up to which virtual time may advance.
+    fn time_limit(&self) -> Nanos {
+        match self.replayer.player() {
+            Some(player) => player.due().max(self.now()),
+            None => {
+                self.pacer.limit(self.now()).min(self.lesson_pause_time().unwrap_or(Nanos::MAX))
             }
-            Request::Visible(visible) => self.pacer.set_visible(visible, self.now),
-            Request::Frame { id } => self.frame_requests.push((id, self.time_limit())),
-            Request::State { id } => self.request_hashes(id),
-            Request::Query { id, query } => self.handle_query(id, query),
-            Request::Holds { id, condition } => self.handle_condition_query(id, &condition),
-            Request::Until { id, condition, limit_ms } => self.run_until(id, &condition, limit_ms),
-            Request::Show { id, millis, speed } => self.run_paced(id, millis, speed),
-            Request::Hurry => self.pacer.fast_forward(self.now),
-            Request::ShowSpeed(speed) => self.pacer.set_paced_speed(speed, self.now),
-            Request::TraceHash { id } => {
-                let hash = self.trace.hash();
-                self.respond(id, Ok(LabResponse::Text(hash)));
-            }
-            Request::Save { id } => self.save(id, SaveAs::File, None),
-            Request::Link { id, until } => self.save(id, SaveAs::Link, until),
-            Request::Past { id, until } => self.save_past(id, until),
-            Request::GoBack { id, until } => self.rewind(id, until),
-            Request::Load { id, experiment } => self.load(id, &experiment),
-            // The host handles this request itself.
-            Request::TakeOver => {}
+        }
+    }
+
+    /// The virtual time at which a lesson pauses to wait for the student, if it does.
+    fn lesson_pause_time(&self) -> Option<Nanos> {
+        let at = self.pacer.lesson_pause_time()?;
+        (!self.simulation.clients.terminal.awaits_response()).then(|| at.max(self.now()))
+    }
+
+    /// Serves the stop condition, or else the next request, or else the replay. Returns false if
+    /// none of them has anything to do now.
+    fn serve_next(&mut self) -> bool {
+        let (end, playback) = (self.pacer.run().map_or(Nanos::MAX, |run| run.end), self.playback());
+        let answer = self.queries.check_stop_condition(end, &mut self.simulation, playback);
+        if answer.is_some() || self.simulation.cluster.has_tasks() {
+            self.on_answer(answer);
+        } else if let Some(request) = self.next_request() {
+            self.handle(request);
+        } else if let Some(step) = self.replayer.poll(&mut self.simulation) {
+            self.on_replay_step(step);
+        } else {
+            return false;
         }
         true
     }
 
+    /// Advances virtual time to the limit, for use when no event is scheduled before it. Returns
+    /// whether there is more work to do.
+    fn advance_to(&mut self, limit: Nanos) -> bool {
+        if limit != Nanos::MAX {
+            self.simulation.advance_to(limit);
+        }
+        if self.is_replaying() {
+            return true;
+        }
+        if self.pacer.run().is_some_and(|run| self.now() < run.end) {
+            return false;
+        }
+        if let Some(id) = self.pacer.end_run(self.now()) {
+            let timeout = self.queries.cancel_stop_condition();
+            self.outbox.respond(id, timeout.map_or(Ok(LabResponse::Nothing), Err));
+            return true;
+        }
+        // No event is scheduled, so cancel the single step. Otherwise the step request or a command
+        // would wait forever.
+        self.pacer.cancel_step();
+        false
+    }
+
+    fn finish_round(&mut self, round: Round) {
+        let is_watched = self.simulation.observer.has_pictures() && !self.pacer.is_free_running();
+        let summary = self.simulation.finish_round(round, is_watched);
+        let now = self.now();
+        for transit in &summary.transits {
+            self.pacer.slow_down_for(transit, now);
+        }
+        if summary.has_node_event {
+            self.queries.request_recheck();
+        }
+        for (node, reason) in summary.failed_nodes {
+            // This cannot fail: the node exists, because it has just run.
+            let _ = self.act(Action::Failed { node, reason });
+        }
+        for command in self.simulation.finish_client_tasks(summary.finished_tasks) {
+            self.pacer.on_command_exit(command, now);
+        }
+        self.forward_terminal_reports();
+        self.simulation.snapshot_for_diagram(false, self.playback());
+        self.respond_to_hash_requests();
+        self.pacer.on_round_end(summary.has_delivered_packet);
+    }
+
+    fn forward_terminal_reports(&mut self) {
+        for report in self.simulation.clients.terminal.take_reports() {
+            if let Report::Packet { at, .. } = report {
+                self.pacer.settle_after(at);
+            }
+            self.outbox.push(report);
+        }
+    }
+
+    /// Responds to the pending hash requests once all hashes have arrived.
+    fn respond_to_hash_requests(&mut self) {
+        if self.simulation.cluster.nodes.awaits_hashes() {
+            return;
+        }
+        let requests = self.queries.take_hash_requests();
+        if requests.is_empty() {
+            return;
+        }
+        let lab = self.simulation.labelled_lab(self.playback());
+        for id in requests {
+            self.outbox.respond(id, Ok(LabResponse::State(Box::new(lab.clone()))));
+        }
+        self.simulation.cluster.nodes.clear_hashes();
+    }
+
+    /// Executes an action at the current time, and records it.
+    ///
+    /// # Errors
+    /// Fails if the action is impossible in the current state. It then has no effect.
+    fn act(&mut self, action: Action) -> Result<(), String> {
+        self.simulation.check(&action)?;
+        self.replayer.on_action();
+        self.pacer.settle_after(self.now());
+        let result = self.simulation.act(action);
+        self.simulation.snapshot_for_diagram(true, self.playback());
+        result
+    }
+
     /// Prepares to show the effects of an action in slow motion.
-    fn slow_down_for(&mut self, action: &Action) {
-        self.pacer.slowdown.renew_budget();
-        if let Action::Crash(node) | Action::Pause(node) | Action::Isolate(node) = action
-            && self.leader() == Some(*node)
-        {
-            let timeout = u64::from(self.boot.settings.election_ms) * crate::protocol::MILLISECOND;
-            self.pacer.slowdown.expect_election(self.now, timeout);
-        }
-    }
-
-    fn respond(&mut self, id: u64, result: Result<LabResponse, String>) {
-        self.reports.push(Report::Done { id, result });
-    }
-
-    /// Starts all commands at the head of the queue at the same virtual time. Commands that a
-    /// script starts together thus do not wait for each other.
-    fn exec_burst(&mut self, first: Request) {
-        self.requests.push_front(first);
-        let mut burst = Vec::new();
-        while let Some(Request::Exec { id: ui_id, line, node, input, advance }) =
-            self.requests.pop_front_if(|request| matches!(request, Request::Exec { .. }))
-        {
-            let id = self.next_command;
-            let action = Action::Exec { id, line, node, input };
-            if let Err(message) = self.check(&action) {
-                self.reject_command(ui_id, &message);
-                continue;
+    fn expect_effects(&mut self, action: &Action) {
+        let cluster = &self.simulation.cluster;
+        let disables_leader = match action {
+            Action::Crash(node) | Action::Pause(node) | Action::Isolate(node) => {
+                cluster.nodes.leader() == Some(*node)
             }
-            self.next_command += 1;
-            self.command_ids.insert(id, ui_id);
-            if advance && self.pacer.is_paused() {
-                self.pacer.advancing_commands.insert(id);
+            _ => false,
+        };
+        let timeout = Nanos::from(cluster.settings().election_ms) * MILLISECOND;
+        self.pacer.expect_effects(disables_leader.then_some(timeout), self.now());
+    }
+
+    fn on_answer(&mut self, answer: Option<Answer>) {
+        match answer {
+            None => {}
+            Some(Answer::Response { id, result }) => self.outbox.respond(id, result),
+            Some(Answer::ConditionMet { id, started_at }) => {
+                self.pacer.end_run(self.now());
+                let took = (self.now() - started_at) as f64 / MILLISECOND as f64;
+                self.outbox.respond(id, Ok(LabResponse::Took(took)));
             }
-            if !advance {
-                self.pacer.expect_request(self.now);
+            Some(Answer::Keys { hash, purpose: DigestPurpose::Save { id, form, experiment } }) => {
+                let digest = outcome_digest(&self.simulation, hash);
+                self.outbox.respond(id, form.serialize(&experiment.with_outcome(digest)));
             }
-            burst.push(action);
-        }
-        let action = match burst.len() {
-            0 => return,
-            1 => burst.remove(0),
-            _ => Action::Burst(burst),
-        };
-        self.reports.push(Report::CommandsAt(self.now));
-        // Each command has already been checked.
-        let _ = self.act(action);
-    }
-
-    fn reject_command(&mut self, ui_id: u64, message: &str) {
-        let data = format!("Error: {message}\n").into_bytes();
-        let stream = crate::protocol::OutputStream::Stderr;
-        self.reports.push(Report::Output { id: ui_id, stream, data });
-        self.reports.push(Report::Exit { id: ui_id, code: 128 });
-    }
-
-    fn act_on_command(&mut self, ui_id: u64, make: impl FnOnce(u64) -> Action) {
-        let own = self.command_ids.iter().find(|(_, page)| **page == ui_id).map(|(own, _)| *own);
-        if let Some(own) = own.filter(|own| self.client.is_running(*own)) {
-            // The action targets a command and not a node, so it cannot fail.
-            let _ = self.act(make(own));
+            Some(Answer::Keys { hash, purpose: DigestPurpose::Compare(comparison) }) => {
+                let step = self.replayer.compare(*comparison, hash, &self.simulation);
+                self.on_replay_step(step);
+            }
         }
     }
 
-    fn run_for(&mut self, id: u64, millis: f64) {
-        if !(0.0..=1e12).contains(&millis) {
-            return self
-                .respond(id, Err(format!("{millis} is not a valid number of milliseconds")));
-        }
-        self.cancel_run();
-        let end = self.now + (millis * crate::protocol::MILLISECOND as f64).round() as Nanos;
-        self.pacer.run = Some((id, end));
-    }
-
-    /// Pauses time, and fails the request that was waiting for the current run to end.
-    fn cancel_run(&mut self) {
-        self.pacer.set_speed(Speed::Paused, self.now);
-        self.queries.stop_condition = None;
-        if let Some(former) = self.pacer.end_run(self.now) {
-            self.respond(former, Err("another run has replaced this one".to_owned()));
-        }
-    }
-
-    /// Ends the experiment and begins another one.
-    fn restart_experiment(&mut self, boot: BootConfig, speed: Speed) {
-        let ended: Vec<NodeNumber> =
-            self.nodes.values().filter(|n| n.has_process()).map(|n| n.number).collect();
-        let gone: Vec<NodeNumber> = self.nodes.keys().copied().collect();
-        let mut next = Conductor::with_speed(boot, speed);
-        next.recorder = self.recorder.as_ref().map(|_| ActivityRecorder::default());
-        next.pacer.slowdown = Slowdown::new(self.pacer.slowdown.mode);
-        next.pacer.lesson = self.pacer.lesson.min(LessonMode::Running);
-        let begin = std::mem::take(&mut next.tasks);
-        let unwanted = gone.into_iter().filter(|node| !next.nodes.contains_key(node));
-        let kill = ended.into_iter().map(|node| Task::Kill { node });
-        next.tasks =
-            kill.chain(unwanted.map(|node| Task::DeleteDisk { node })).chain(begin).collect();
-        next.requests = std::mem::take(&mut self.requests);
-        next.reports = std::mem::take(&mut self.reports);
-        next.frame_requests = self.frame_requests.iter().map(|(id, _)| (*id, 0)).collect();
-        // Fail the requests that are still pending in the old experiment.
-        let over = || Err("another experiment began".to_owned());
-        let running = [self.pacer.run.map(|(id, _)| id), self.replay.as_ref().map(|it| it.request)];
-        let waiting = running.into_iter().flatten().chain(self.hash_requests.drain(..));
-        next.reports.extend(waiting.map(|id| Report::Done { id, result: over() }));
-        let commands = self.command_ids.values();
-        next.reports.extend(commands.map(|id| Report::Exit { id: *id, code: 130 }));
-        *self = next;
-    }
-
-    fn node(&mut self, number: NodeNumber) -> &mut NodeState {
-        let latency = self.boot.settings.disk_latency_us;
-        self.nodes.entry(number).or_insert_with(|| NodeState::new(number, true, latency))
-    }
-
-    fn queue_input(&mut self, node: NodeNumber, input: Input) {
-        let now = self.now;
-        let state = self.node(node);
-        if state.has_process() {
-            state.inputs.push((now, input));
+    fn on_replay_step(&mut self, step: ReplayStep) {
+        match step {
+            ReplayStep::Continue => {}
+            ReplayStep::Act(action) => {
+                self.forward_terminal_reports();
+                // Use slow motion for an action at the very end of the replay, because the user
+                // watches its effects live.
+                if self.playback().replay_end == Some(self.now()) {
+                    self.expect_effects(&action);
+                }
+                // Ignore the error: an action that passes the check and then fails also failed in
+                // the original run.
+                let _ = self.act(action);
+            }
+            ReplayStep::Retry(replayer) => {
+                self.restart(self.simulation.cluster.boot().clone(), self.pacer.speed(), *replayer);
+                self.outbox.discard_replayed_commands();
+                self.outbox.push(Report::ReplayRestarted);
+            }
+            ReplayStep::Compare(comparison) => {
+                let purpose = DigestPurpose::Compare(comparison);
+                let answer = self.queries.read_keys(purpose, &mut self.simulation.cluster);
+                self.on_answer(answer);
+            }
+            ReplayStep::Respond { id, response } => self.outbox.respond(id, Ok(response)),
         }
     }
 
-    /// Starts the node's process.
-    fn spawn(&mut self, node: NodeNumber, image: Option<DiskImage>) {
-        let image = image.or(self.node(node).image.take());
-        self.tasks.push_back(Task::Spawn { node, image });
-        if self.node(node).is_superseded {
-            self.checker.disable();
+    /// Ends the experiment, fails the requests that wait for it, and begins another one.
+    fn restart(&mut self, boot: BootConfig, speed: Speed, replayer: Replayer) {
+        let running = [self.pacer.run().map(|run| run.id), self.replayer.request()];
+        for id in running.into_iter().flatten().chain(self.queries.take_hash_requests()) {
+            self.outbox.respond(id, Err("another experiment began".to_owned()));
         }
-        let initial = self.initial_cluster_of(node);
-        let settings = &self.boot.settings;
-        let (heartbeat_ms, election_ms) = (settings.heartbeat_ms, settings.election_ms);
-        let (snapshot_count, mut tuning) = (settings.snapshot_count, settings.tuning);
-        let self_healing = self.self_healing;
-        let later_timeouts = later_timeouts(settings, node);
-        let first_leader = settings.leader;
-        let is_held_back = self.only_candidate.is_some_and(|candidate| candidate != node);
-        let seed = derive_seed(settings.seed, self.boots);
-        let now = self.now;
-        let state = self.node(node);
-        tuning.quota_bytes = state.quota_bytes.unwrap_or(tuning.quota_bytes);
-        state.incarnation += 1;
-        state.condition = Condition::Starting;
-        let setup = NodeSetup {
-            number: node,
-            seed: process_seed(seed, node, state.incarnation),
-            incarnation: state.incarnation,
-            initial,
-            existing: state.joins_existing,
-            heartbeat_ms,
-            election_ms: state.election_ms.unwrap_or(election_ms),
-            snapshot_count,
-            tuning,
-            disk: state.disk,
-            tamper: state.pending_tampering.take(),
-            force_new_cluster: state.force_new_cluster,
-            force_bootstrap: std::mem::take(&mut state.force_bootstrap),
-            accept_data_loss: false,
-            clock_ahead_ms: 0,
-            is_wiped: state.is_wiped,
-            self_healing: self_healing || state.self_healing,
-            first_timeout: match first_leader.filter(|_| now == 0) {
-                Some(leader) => TimeoutBand::ranked(usize::from(leader != node), 2),
-                None => later_timeouts,
-            },
-            later_timeouts,
-        };
-        let permille = state.clock_permille;
-        state.inputs.push((now, Input::Start(Box::new(setup))));
-        if permille != crate::node::NORMAL_RATE {
-            state.inputs.push((now, Input::Clock { permille }));
+        let previous = std::mem::replace(&mut self.simulation, Simulation::new(boot));
+        for id in previous.clients.terminal.open_ui_ids() {
+            self.outbox.push(Report::Exit { id, code: 130 });
         }
-        if is_held_back {
-            state.inputs.push((now, Input::HoldBack(true)));
-        }
-        self.save_metadata();
-    }
-
-    /// The members in the node's `--initial-cluster` setting.
-    fn initial_cluster_of(&self, node: NodeNumber) -> Vec<NodeNumber> {
-        match self.nodes.get(&node) {
-            Some(state) if !state.joins_existing => self.initial_members.clone(),
-            _ => self.nodes.keys().copied().collect(),
+        self.outbox.on_restart();
+        self.round = None;
+        self.pacer = self.pacer.successor(speed);
+        self.replayer = replayer;
+        self.queries = PendingQueries::default();
+        self.simulation.cluster.take_over_from(&previous.cluster);
+        self.simulation.clients.terminal.set_reports_packets(self.pacer.is_in_lesson());
+        if previous.observer.has_pictures() {
+            self.simulation.observer.enable_pictures();
         }
     }
-
-    /// Removes the data of a node that was removed from the cluster.
-    fn remove_node(&mut self, node: NodeNumber) {
-        self.logs.on_disk_lost(node);
-        if let Some(state) = self.nodes.remove(&node) {
-            self.removed_incarnations.insert(node, state.incarnation);
-        }
-        self.tasks.push_back(Task::DeleteDisk { node });
-        self.save_metadata();
-    }
-
-    /// Saves the metadata that is needed to resume this cluster after a page reload.
-    fn save_metadata(&mut self) {
-        let node = |state: &NodeState| NodeMetadata {
-            number: state.number,
-            existing: state.joins_existing,
-            disk_lost: state.disk_lost,
-            promote: state.auto_promote,
-        };
-        let memory = ClusterMetadata {
-            settings: self.boot.settings.clone(),
-            boots: self.boots + 1,
-            nodes: self.nodes.values().map(node).collect(),
-            initial: self.initial_members.clone(),
-        };
-        if let Ok(text) = serde_json::to_string(&memory) {
-            self.tasks.retain(|task| !matches!(task, Task::SaveMetadata(_)));
-            self.tasks.push_back(Task::SaveMetadata(text));
-        }
-    }
-
-    /// The running nodes, in order.
-    fn running_nodes(&self) -> Vec<NodeNumber> {
-        self.nodes.values().filter(|state| state.is_running()).map(|state| state.number).collect()
-    }
-
-    /// The nodes that a command sends its requests to, in order.
-    fn endpoints_for(&self, node: Option<NodeNumber>) -> Vec<NodeNumber> {
-        match node {
-            Some(node) => vec![node],
-            None if self.running_nodes().is_empty() => self.nodes.keys().copied().collect(),
-            None => self.running_nodes(),
-        }
-    }
-
-    fn record(&mut self, node: NodeNumber, kind: TraceEventKind) {
-        self.push_record(Record { at: self.now, node, what: kind });
-    }
-
-    /// Appends a record to the trace and to the history.
-    fn push_record(&mut self, record: Record) {
-        if let Some(recorder) = &mut self.recorder {
-            recorder.diagram.record(&record);
-        }
-        self.history.push(&record);
-        self.trace.push(record);
-    }
-}
-
-/// The band of a node's election timeouts, by its place in [`Settings::successors`].
-fn later_timeouts(settings: &Settings, node: NodeNumber) -> TimeoutBand {
-    let listed = &settings.successors[..settings.successors.len().min(MAX_NODES.into())];
-    let has_unlisted = listed.len() < settings.nodes.into();
-    let count = listed.len() + usize::from(has_unlisted);
-    match listed.iter().position(|it| *it == node) {
-        Some(rank) => TimeoutBand::ranked(rank, count),
-        None if listed.is_empty() => TimeoutBand::WHOLE,
-        None => TimeoutBand::ranked(count - 1, count),
-    }
-}
-
-/// The seed of one process of a node or a simulated client.
-fn process_seed(seed: u64, number: NodeNumber, incarnation: u32) -> u64 {
-    derive_seed(seed, (u64::from(number) << 32) + u64::from(incarnation))
-}
-
-/// Derives an independent seed for one component of the experiment, identified by `part`.
-pub(crate) fn derive_seed(seed: u64, part: u64) -> u64 {
-    SplitMix64(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15)).next_u64()
 }

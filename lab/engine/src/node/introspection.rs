@@ -10,10 +10,10 @@ use futures_util::FutureExt;
 use sha2::{Digest, Sha256};
 
 use super::{LabNode, NodeProcess, TASK_TAG};
-use crate::conductor::labels;
+use crate::describe::labels;
 use crate::protocol::LastWrite;
-use crate::queries::history::{HISTORY_REVISIONS, StoreHistory};
-use crate::queries::{Key, Keys, KeysQuery, Lease, Leases, Query, QueryResult, Watches};
+use crate::protocol::queries::history::{HISTORY_REVISIONS, StoreHistory};
+use crate::protocol::queries::{Key, Keys, KeysQuery, Lease, Leases, Query, QueryResult, Watches};
 
 /// The maximum number of current keys in a [`StoreHistory`], and of bytes in each of its values.
 const HISTORY_KEYS_MAX: i64 = 60;

@@ -53,12 +53,12 @@ use self::rpc::OpenCalls;
 use self::tamper::{save_copy, tamper};
 use self::timer::ElectionTimer;
 use self::unsynced::UnsyncedWrites;
-use crate::conductor::is_client;
+use crate::protocol::queries::Watch;
 use crate::protocol::{
     Body, ClientCall, DiskFaults, DiskTampering, ExitReason, Fault, Input, LastWrite, Nanos,
     NodeNumber, NodeSetup, NodeStatus, Packet, PutRejection, StepInput, StepOutput, Tuning,
+    is_client,
 };
-use crate::queries::Watch;
 
 /// The node that runs in a process.
 pub(crate) type LabNode = coracle_step_node::StepNode;
@@ -562,7 +562,7 @@ impl NodeProcess {
 /// # Errors
 /// Fails if `input` is not an encoded [`StepInput`].
 pub fn step_bytes(process: &mut NodeProcess, input: &[u8]) -> Result<Vec<u8>, String> {
-    crate::encode(&process.step(crate::decode(input)?))
+    crate::protocol::encode(&process.step(crate::protocol::decode(input)?))
 }
 
 async fn start_or_repair(

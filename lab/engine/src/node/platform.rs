@@ -24,8 +24,8 @@ use super::hang::DiskWorker;
 use super::identity::IdentityDisk;
 use super::passwords::LabPasswords;
 use super::{SharedState, TASK_TAG};
-use crate::conductor::derive_seed;
 use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup, TimeoutBand};
+use crate::seeds::derive_seed;
 
 /// The wall-clock time at virtual time zero: 2026-01-01.
 const EPOCH_MILLIS: u64 = 1_767_225_600_000;

@@ -24,8 +24,7 @@ use prost::Message;
 
 use super::watchers::Watchers;
 use super::{LabNode, SharedState};
-use crate::client::CONNECTION_REFUSED;
-use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
+use crate::protocol::{Body, CONNECTION_REFUSED, ClientIdentity, Method, NodeNumber};
 
 /// gRPC's status codes for errors of the transport.
 const INVALID_ARGUMENT: u32 = 3;

@@ -8,7 +8,7 @@ use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 
 use super::SharedState;
 use crate::protocol::NodeNumber;
-use crate::queries::Watch;
+use crate::protocol::queries::Watch;
 
 /// The watchers of one stream. They are removed when the stream ends.
 pub(super) struct Watchers {

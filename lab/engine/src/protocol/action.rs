@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{NetworkChange, NodeNumber, PacketId};
-use crate::queries::json::decimal;
+use crate::protocol::queries::json::decimal;
 
 /// A user action. It is recorded, and replayed at the same virtual time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! The web UI and the conductor exchange lists of [`Request`]s and [`Report`]s; the conductor and a
 //! node exchange [`StepInput`]s and [`StepOutput`]s. All messages are encoded with
-//! [`crate::encode`], so that the bytes can be transferred between workers without a copy. Virtual
+//! [`encode`], so that the bytes can be transferred between workers without a copy. Virtual
 //! time is in nanoseconds since the start of the experiment.
 //!
 //! The JSON form of an [`Action`] is the argument of `window.coracle.act`, and saved experiments
@@ -10,9 +10,11 @@
 
 mod action;
 mod node;
+pub mod queries;
 mod report;
 mod request;
 mod settings;
+mod task;
 mod view;
 
 pub use self::action::*;
@@ -20,6 +22,7 @@ pub use self::node::*;
 pub use self::report::*;
 pub use self::request::*;
 pub use self::settings::*;
+pub use self::task::*;
 pub use self::view::*;
 
 /// Virtual time, in nanoseconds since the start.
@@ -42,3 +45,29 @@ pub type ClientCall = (NodeNumber, u64);
 
 /// The ID of a message on the virtual network, assigned in send order.
 pub type PacketId = u64;
+
+/// The error message for a node whose process is not running. The request was definitely not
+/// executed.
+pub const CONNECTION_REFUSED: &str = "connection refused";
+
+/// Whether this number belongs to the terminal or to a simulated client.
+pub(crate) fn is_client(number: NodeNumber) -> bool {
+    number == CLIENT || number >= FIRST_CLIENT
+}
+
+/// Encodes a message between conductor and node.
+///
+/// # Errors
+/// Fails if the format cannot represent `message`, which never happens for the messages of
+/// this module.
+pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
+    postcard::to_vec(message).map_err(|error| error.to_string())
+}
+
+/// Decodes a message that [`encode`] has written.
+///
+/// # Errors
+/// Fails if the bytes are not an encoded `T`.
+pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    postcard::from_bytes(bytes).map_err(|error| error.to_string())
+}

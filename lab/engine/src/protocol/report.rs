@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Body, Flight, Lab, Nanos, NodeNumber, PacketId, Record, StorageKind};
-use crate::queries::QueryResult;
+use crate::protocol::queries::QueryResult;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {

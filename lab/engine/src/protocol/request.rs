@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Nanos, NodeNumber, Settings};
-use crate::queries::Query;
+use crate::protocol::queries::Query;
 
 /// A request from the web UI. The response is a [`Report`](super::Report) with the same `id`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub enum Request {
         query: Query,
     },
     /// Checks whether a condition holds now. `condition` is the JSON of a
-    /// [`crate::queries::Condition`].
+    /// [`crate::protocol::queries::Condition`].
     Holds {
         id: u64,
         condition: String,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeNumber;
-use crate::queries::json::decimal;
+use crate::protocol::queries::json::decimal;
 
 /// The settings of an experiment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,9 @@
 //! | `input` | the lines that follow `txn` and `watch -i` |
 //! | `variables` | variables and endpoints |
 //! | `expand` | variables and `$(…)` in a command |
-//! | `words`, `put`, `purpose` | flags and arguments, and what a command does |
+//! | `words` | the words of one command line |
+//! | `tools` | the command lines of the operator tools |
+//! | `arguments`, `put`, `purpose` | flags and arguments, and what a command does |
 //! | `errors` | the error messages for unsupported shell features |
 //!
 //! `shlex` only splits words: it knows no operators or variables, and cannot explain an error.
@@ -22,17 +24,20 @@ mod put;
 mod scan;
 #[cfg(test)]
 mod tests;
+mod tools;
 mod variables;
+mod words;
 
 pub use self::expand::{Expansion, segments};
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
 pub use self::purpose::CommandPurpose;
 pub use self::put::PutCommand;
 use self::scan::{ScannedCommand, StdinSource, is_space};
+pub use self::tools::{TOOL_NAMES, TOOLS_HELP, is_tool};
+pub(crate) use self::tools::{Tool, ToolCommand, parse_node};
 pub use self::variables::Variables;
 use self::variables::is_assignment;
-use crate::conductor::TOOL_NAMES;
-use crate::split_words;
+pub use self::words::split_words;
 
 /// The maximum number of commands in one pasted script.
 pub const COMMANDS_MAX: usize = 100;

@@ -1,7 +1,7 @@
 //! Classifies a command line, so that the web UI can choose a diagram and a node for it.
 
 use super::arguments::ParsedArguments;
-use crate::split_words;
+use super::split_words;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CommandPurpose {

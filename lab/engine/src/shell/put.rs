@@ -1,7 +1,7 @@
 //! Recognises a `put` that reads its value from stdin, or is mistyped as `put key=value`.
 
 use super::arguments::ParsedArguments;
-use crate::split_words;
+use super::split_words;
 
 /// The flags and arguments of a `put` command.
 #[derive(Debug, Default, PartialEq, Eq)]

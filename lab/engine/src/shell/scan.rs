@@ -4,8 +4,8 @@
 //! `a;b`, unless a command follows it.
 
 use super::expand::parse_expansion;
+use super::split_words;
 use super::{Sequencing, begins_command, errors, is_other_program};
-use crate::split_words;
 
 /// Standard input that is supplied on the command line.
 pub(super) enum StdinSource {

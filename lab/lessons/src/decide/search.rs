@@ -6,12 +6,12 @@
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::{Event, Note, Role, VoteRejection};
+use coracle_lab::protocol::queries::diagram::Exchange;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{
     AppendResult, Flight, Lab, LogId, MILLISECOND, MessageKind, Nanos, Network, NodeNumber,
     NodeView, PacketId, RaftMessage, Settings, StorageKind, TraceEventKind, Tuning,
 };
-use coracle_lab::queries::diagram::Exchange;
-use coracle_lab::queries::{Query, QueryResult};
 
 use super::faults::{FaultInjector, SETTLE_TIME};
 use super::{Decision, Entry, Message, NODES, Question, QuizCase, QuizRound, Rule, Situation};

@@ -4,11 +4,11 @@
 //! break ties by member ID and so hide the effect of randomness.
 
 use coracle_core::trace::{Event, Role};
+use coracle_lab::protocol::queries::{EventsQuery, Query, QueryResult};
 use coracle_lab::protocol::{
     Action, Lab, MILLISECOND, Nanos, Network, NodeNumber, Settings, StorageKind, TraceEventKind,
     Tuning,
 };
-use coracle_lab::queries::{EventsQuery, Query, QueryResult};
 use serde::{Deserialize, Serialize};
 
 use crate::play::Laboratory;

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use coracle_lab::conductor::{Experiment, Player, Step};
+use coracle_lab::experiment::{Experiment, Step};
 use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Request, Settings, Tuning};
+use coracle_lab::replay::Player;
 use serde::{Deserialize, Serialize};
 
 use super::file::StudentAnswer;
@@ -105,7 +106,8 @@ pub async fn replay_once(
 pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -> ReplayOutcome {
     let lab = LocalLab::new(Settings::default());
     let first = attempt(&lab, task, variant, answer, OTHER_RELEASE_GRACE).await;
-    let (elections, duration) = (lab.conductor().election_count(), lab.now());
+    let (elections, duration) =
+        (lab.conductor().simulation().recording.election_count(), lab.now());
     if !matches!(first.finding, ReplayVerdict::Missed(_))
         || elections < 2
         || task.challenge.is_some()
@@ -113,7 +115,7 @@ pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -
     {
         return first;
     }
-    let successors = lab.conductor().settings().successors.clone();
+    let successors = lab.conductor().simulation().cluster.settings().successors.clone();
     let attempts = (SEARCH_TIME_MAX / duration.max(1)) as usize;
     for order in other_orders(&successors).into_iter().take(attempts) {
         let outcome = attempt(
@@ -200,16 +202,19 @@ async fn replay_run(
         None => task.clone(),
     };
     let player = play::prepare(local_lab, task).await?;
-    let mut script = Player::after_setup(&saved, &local_lab.conductor())
+    let mut script = Player::after_setup(&saved, local_lab.conductor().simulation())
         .filter(|script| script.actions().all(|action| is_allowed(task, action)))
-        .filter(|_| visible(&saved.settings) == visible(local_lab.conductor().settings()))
+        .filter(|_| {
+            visible(&saved.settings)
+                == visible(local_lab.conductor().simulation().cluster.settings())
+        })
         .ok_or(ReplayVerdict::OtherTask)?;
     let progress = Progress::new(task, player.step_start);
     let mut replay = Replay { local_lab, task, progress, command_ids: BTreeMap::new() };
     let mut actions = Vec::new();
     while script.actions().next().is_some() && local_lab.now() < 2 * TIME_MAX {
         replay.advance_to(script.due().min(2 * TIME_MAX)).await?;
-        let step = script.poll(&local_lab.conductor());
+        let step = script.poll(local_lab.conductor().simulation());
         let action = match step {
             Some(Step::Act(action)) => action,
             _ if replay.progress.is_done(task) => break,

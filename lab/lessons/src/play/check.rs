@@ -3,8 +3,8 @@
 
 use std::cell::{Cell, RefCell};
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Action, Lab, NodeNumber, SETTLE_MS, Settings};
-use coracle_lab::queries::{Query, QueryResult};
 
 use super::challenge;
 use super::facts::NodeFacts;

@@ -1,8 +1,8 @@
 //! Evaluates conditions on keys, leases and watches, which requires querying the nodes.
 
 use coracle_lab::protocol::Nanos;
-use coracle_lab::queries::Condition;
-use coracle_lab::queries::condition::matches_pattern;
+use coracle_lab::protocol::queries::Condition;
+use coracle_lab::protocol::queries::condition::matches_pattern;
 
 use super::Laboratory;
 

@@ -3,8 +3,8 @@
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
 use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
-use coracle_lab::conductor::is_tool;
 use coracle_lab::protocol::{Condition, Lab, Method, NodeView};
+use coracle_lab::shell::is_tool;
 
 use super::goals::ExecutedCommand;
 use super::mismatch::{abbreviate, pluralize};

@@ -6,13 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
-use coracle_lab::conductor::{BootConfig, Conductor, DiskImage, Task};
+use coracle_lab::conductor::Conductor;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::node::NodeProcess;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{
-    Action, Frame, Lab, LabResponse, LessonMode, MILLISECOND, Nanos, NodeNumber, OutputStream,
-    Report, Request, Settings, Speed,
+    Action, DiskImage, Frame, Lab, LabResponse, LessonMode, MILLISECOND, Nanos, NodeNumber,
+    OutputStream, Report, Request, Settings, Speed, Task,
 };
-use coracle_lab::queries::{Query, QueryResult};
 
 use super::check::Terminal;
 use super::goals::ExecutedCommand;
@@ -138,7 +139,7 @@ impl Host {
             }
             Task::Step { node, input } => {
                 let process = self.processes.get_mut(&node).expect("only processes are stepped");
-                self.conductor.on_step_output(node, process.step(input));
+                self.conductor.on_step(node, Ok(process.step(input)));
             }
         }
     }

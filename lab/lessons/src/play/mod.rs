@@ -44,9 +44,9 @@ mod transcript;
 mod variant;
 mod writes;
 
-use coracle_lab::conductor::with_seeded_leaders;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
-use coracle_lab::queries::{Query, QueryResult};
+use coracle_lab::replay::with_seeded_leaders;
 
 use self::evaluator::Evaluator;
 pub use self::facts::NodeFacts;

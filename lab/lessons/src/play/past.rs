@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{LabResponse, PastRun, REPLAYED_ID_BASE, Request, Settings};
-use coracle_lab::queries::{Query, QueryResult};
 use serde::{Deserialize, Serialize};
 
 use super::local::LocalLab;
@@ -85,9 +85,9 @@ impl Replay {
 
 fn encode(value: &impl Serialize) -> String {
     // Encoding our own types cannot fail.
-    format!("{PREFIX}{}", STANDARD.encode(coracle_lab::encode(value).unwrap_or_default()))
+    format!("{PREFIX}{}", STANDARD.encode(coracle_lab::protocol::encode(value).unwrap_or_default()))
 }
 
 fn decode<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
-    coracle_lab::decode(&STANDARD.decode(text.strip_prefix(PREFIX)?).ok()?).ok()
+    coracle_lab::protocol::decode(&STANDARD.decode(text.strip_prefix(PREFIX)?).ok()?).ok()
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::api::mvccpb::KeyValue;
-use coracle_lab::queries::activity::KeyRange;
+use coracle_lab::protocol::queries::activity::KeyRange;
 
 use super::goals::ExecutedCommand;
 use super::mismatch::{CheckResult, Mismatch, abbreviate, first_match, pluralize, require};

@@ -8,9 +8,9 @@ use std::io::{Read, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use coracle_lab::protocol::queries::activity::Call;
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Flight, Lab, Nanos};
-use coracle_lab::queries::activity::Call;
-use coracle_lab::queries::{Query, QueryResult};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
@@ -79,7 +79,7 @@ impl Recording {
         let compressed = STANDARD.decode(file.trim()).ok()?;
         let mut bytes = Vec::new();
         DeflateDecoder::new(compressed.as_slice()).read_to_end(&mut bytes).ok()?;
-        let recording: Recording = coracle_lab::decode(&bytes).ok()?;
+        let recording: Recording = coracle_lab::protocol::decode(&bytes).ok()?;
         let recorded: Vec<Task> = serde_json::from_str(&recording.scripts).ok()?;
         (recorded == scripts(lesson)).then_some(recording)
     }
@@ -90,7 +90,7 @@ impl Recording {
     /// If the recording cannot be encoded.
     pub fn encode(&self) -> std::io::Result<String> {
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
-        encoder.write_all(&coracle_lab::encode(self).map_err(std::io::Error::other)?)?;
+        encoder.write_all(&coracle_lab::protocol::encode(self).map_err(std::io::Error::other)?)?;
         Ok(STANDARD.encode(encoder.finish()?) + "\n")
     }
 }

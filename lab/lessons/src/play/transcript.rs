@@ -10,9 +10,9 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::messages::HeaderOnly;
 use coracle_core::api::mvccpb::event::EventType;
-use coracle_lab::CONNECTION_REFUSED;
+use coracle_lab::protocol::CONNECTION_REFUSED;
+use coracle_lab::protocol::queries::activity::KeyRange;
 use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
-use coracle_lab::queries::activity::KeyRange;
 
 /// The maximum number of calls, and of watchers, in a transcript. The oldest are evicted first.
 const CALLS_MAX: usize = 100;

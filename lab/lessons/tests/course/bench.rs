@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{
     Action, Lab, LabResponse, LessonMode, NodeNumber, Report, Request, Settings,
 };
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::local::LocalCommand;
 use coracle_lessons::play::recording::LatestCall;

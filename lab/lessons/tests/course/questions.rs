@@ -3,10 +3,10 @@
 
 use std::{env, fs, slice};
 
+use coracle_lab::protocol::queries::{KeysQuery, NodeQuery, Query, QueryResult};
 use coracle_lab::protocol::{
     AppendResult, ClientView, Condition, Flight, Lab, NodeView, RaftMessage,
 };
-use coracle_lab::queries::{KeysQuery, NodeQuery, Query, QueryResult};
 use coracle_lessons::lesson::{DEFAULT_QUESTION_OUTPUTS, Picture, Task, lesson_id, plain_text};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::ExecutedCommand;
@@ -84,7 +84,7 @@ async fn capture_store(bench: &TestBench) -> Result<Store, String> {
     let (QueryResult::Keys(keys), QueryResult::Leases(leases)) = (keys, leases) else {
         panic!("wrong looks")
     };
-    let key = |key: &coracle_lab::queries::Key| {
+    let key = |key: &coracle_lab::protocol::queries::Key| {
         let left_ms = leases.leases.iter().find(|it| it.id == key.lease).and_then(|it| it.left_ms);
         Key {
             key: String::from_utf8_lossy(&key.key).into_owned(),

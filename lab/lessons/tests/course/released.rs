@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use coracle_core::trace::Role;
-use coracle_lab::conductor::{Experiment, with_seeded_leaders};
+use coracle_lab::experiment::Experiment;
 use coracle_lab::protocol::{Action, Condition, LabResponse, NodeNumber, ReplayOutcome, Request};
+use coracle_lab::replay::with_seeded_leaders;
 use coracle_lessons::homework::file::{StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::replay;

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 
+use coracle_lab::protocol::queries::{Query, QueryResult};
 use coracle_lab::protocol::{Action, Lab, NodeNumber, Settings};
-use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::lesson_id;
 use coracle_lessons::play::check::Terminal;

@@ -23,7 +23,7 @@ impl Cluster {
         let voters: Vec<u64> = self.membership.borrow().newest().iter().map(|it| it.id).collect();
         for view in state.nodes.iter().filter(is_hit) {
             // Skip a member that the operator is replacing or adding.
-            if view.disk_lost || self.lab.conductor.has_membership_change(view.id) {
+            if view.disk_lost || self.lab.conductor.simulation().membership.is_changing(view.id) {
                 continue;
             }
             match fault.kind {
@@ -46,7 +46,7 @@ impl Cluster {
         let is_changing = |it: &NodeView| {
             it.role == Role::Learner
                 || it.disk_lost
-                || self.lab.conductor.has_membership_change(it.id)
+                || self.lab.conductor.simulation().membership.is_changing(it.id)
         };
         let have_started = self.membership.borrow().newest().iter().all(|it| it.has_started);
         self.has_silent_loss |= !have_started
@@ -86,8 +86,14 @@ impl Cluster {
             let answers = |other: &NodeView| {
                 other.id == asks.id
                     || (other.condition == Condition::Up
-                        && !self.lab.conductor.has_membership_change(other.id)
-                        && self.lab.conductor.can_call(asks.id, other.id))
+                        && !self.lab.conductor.simulation().membership.is_changing(other.id)
+                        && self
+                            .lab
+                            .conductor
+                            .simulation()
+                            .network
+                            .links
+                            .can_call(asks.id, other.id))
             };
             let may_delay = |(fault, victim): &(Fault, NodeNumber)| match fault.kind {
                 // These faults only partition the network, which the reachability check above

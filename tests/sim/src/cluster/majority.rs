@@ -101,10 +101,10 @@ impl Cluster {
         let leader = leaders.max_by_key(|view| view.term)?;
         let follows = |voter: &Voter| {
             running().any(|view| view.id == voter.node)
-                && conductor.are_connected(leader.id, voter.node)
+                && conductor.simulation().network.links.are_connected(leader.id, voter.node)
         };
         let has_quorum = is_majority(self.membership.borrow().newest(), follows);
-        let is_faulty = |node| !conductor.is_link_healthy(leader.id, node);
+        let is_faulty = |node| !conductor.simulation().network.links.is_healthy(leader.id, node);
         let has_faulty_link =
             !self.is_healed(leader.id) && self.healed_voters().into_iter().any(is_faulty);
         (has_quorum && has_faulty_link).then(|| leader.clone())

@@ -2,9 +2,8 @@
 
 use coracle_core::platform::MemoryDisk;
 use coracle_core::recovery::{RecoveryCause, RevisionRaise};
-use coracle_lab::conductor::DiskImage;
 use coracle_lab::node::INODE_PREFIX;
-use coracle_lab::protocol::{Fault, Input, NodeNumber};
+use coracle_lab::protocol::{DiskImage, Fault, Input, NodeNumber};
 
 use super::EpisodeKind;
 use super::machines::Flag;

@@ -5,7 +5,7 @@ use std::mem::ManuallyDrop;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use coracle_lab::conductor::BootConfig;
+use coracle_lab::experiment::BootConfig;
 use coracle_lab::protocol::{LabResponse, MILLISECOND, Request};
 use coracle_lessons::play::run_link::{from_fragment, to_fragment};
 use coracle_tests::laboratory::{Laboratory, settings};

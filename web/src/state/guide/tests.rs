@@ -6,8 +6,8 @@ use std::fmt::Write;
 use std::fs;
 
 use coracle_core::trace::{Event, Note};
+use coracle_lab::protocol::queries::{EventsQuery, Query, QueryResult};
 use coracle_lab::protocol::{Frame, Record, Settings, TraceEventKind};
-use coracle_lab::queries::{EventsQuery, Query, QueryResult};
 use coracle_lessons::lesson::{Text, lesson_id, plain_text};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::ExecutedCommand;
