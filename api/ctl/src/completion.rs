@@ -2,7 +2,7 @@
 //!
 //! The scripts embed all candidates, so completion starts no process and needs no cluster.
 
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::Shell;
 
 use crate::outline::{FlagOutline, Outline};
@@ -10,9 +10,21 @@ use crate::outline::{FlagOutline, Outline};
 /// The script for `shell`, which is bash, zsh, fish or powershell.
 pub fn completion_script(program: &Outline, shell: &str) -> Option<String> {
     let shell = shell.parse::<Shell>().ok().filter(|shell| *shell != Shell::Elvish)?;
+    let command = clap_command(program);
+    // Unlike the other shells, zsh completes nothing after an argument that is not declared.
+    let mut command = if shell == Shell::Zsh { with_file_arguments(command) } else { command };
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut clap_command(program), program.name, &mut script);
-    String::from_utf8(script).ok()
+    clap_complete::generate(shell, &mut command, program.name, &mut script);
+    // With two colons, zsh would take the flags after an argument for more arguments.
+    Some(String::from_utf8(script).ok()?.replace("'*::arguments", "'*:arguments"))
+}
+
+fn with_file_arguments(command: Command) -> Command {
+    if command.has_subcommands() {
+        command.mut_subcommands(with_file_arguments)
+    } else {
+        command.arg(Arg::new("arguments").num_args(0..).value_hint(ValueHint::AnyPath))
+    }
 }
 
 /// Describes the command for clap's generators, without the `--version` flag and the `help`

@@ -574,10 +574,11 @@ fn ctl_11_shells_accept_their_completion_scripts() {
         let made = Program::Coracle.run(&cluster, &["completion", shell]).expect("it runs");
         assert!(made.status.success() && made.stdout.len() > 1_000, "{shell}");
         if shell == "bash" {
-            let ask =
-                "COMP_WORDS=(etcdctl member li); COMP_CWORD=2; _etcdctl; echo ${COMPREPLY[*]}";
-            let script = format!("{}\n{ask}", utf8_lossy(&made.stdout));
-            let completed = Command::new("bash").args(["-c", &script]).output().expect("bash");
+            let ask = "COMP_WORDS=(etcdctl member li); COMP_CWORD=2; _etcdctl etcdctl li member; \
+                       echo ${COMPREPLY[*]}";
+            let script = tempfile::NamedTempFile::new().expect("a file");
+            std::fs::write(&script, [&made.stdout, ask.as_bytes()].concat()).expect("writable");
+            let completed = Command::new("bash").arg(script.path()).output().expect("bash");
             assert_eq!(
                 utf8_lossy(&completed.stdout),
                 "list\n",
@@ -585,6 +586,8 @@ fn ctl_11_shells_accept_their_completion_scripts() {
                 utf8_lossy(&completed.stderr)
             );
         }
+        // In zsh, this completes files, and flags after them.
+        assert_eq!(utf8_lossy(&made.stdout).contains("'*:arguments:_files'"), shell == "zsh");
     }
     let rejected = Program::Coracle.run(&cluster, &["completion", "tcsh"]).expect("it runs");
     assert_eq!(rejected.status.code(), Some(128));
