@@ -23,9 +23,12 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     let content = fs::read(path).map_err(|error| {
         ConfigError::Verify(format!("open {path}: {}", format_io_error(&error)))
     })?;
-    let (yaml, _, is_malformed) = encoding_rs::UTF_8.decode(&content);
+    let (yaml, encoding, is_malformed) = encoding_rs::UTF_8.decode(&content);
     if is_malformed {
-        return Err(ConfigError::Verify(format!("{path} must be saved in UTF-8 or UTF-16")));
+        return Err(ConfigError::Verify(format!(
+            "{path} is not valid {}; it must be saved in UTF-8 or UTF-16",
+            encoding.name()
+        )));
     }
     let mut documents = Deserializer::from_str(&yaml).map(Yaml::deserialize);
     let parsed = documents

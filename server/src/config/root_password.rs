@@ -40,9 +40,12 @@ fn read(file: &Path) -> Result<String, String> {
     let path = file.display();
     let bytes = std::fs::read(file)
         .map_err(|error| format!("cannot read --root-password-file={path}: {error}"))?;
-    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
     if is_malformed {
-        return Err(format!("--root-password-file={path} must be saved in UTF-8 or UTF-16"));
+        return Err(format!(
+            "--root-password-file={path} is not valid {}; it must be saved in UTF-8 or UTF-16",
+            encoding.name()
+        ));
     }
     let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if password.trim().is_empty() || password.contains('\n') || password.len() > MAX_PASSWORD_BYTES

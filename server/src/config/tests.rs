@@ -758,7 +758,7 @@ fn cfg_02_a_file_may_use_a_bom_crlf_or_utf_16() {
     }
     std::fs::write(&path, b"name: J\xfcrgen").unwrap();
     let (_, rejected) = error(&[&format!("--config-file={}", path.display())], &[]);
-    assert!(rejected.contains("must be saved in UTF-8"), "{rejected}");
+    assert!(rejected.contains("is not valid UTF-8; it must be saved in UTF-8"), "{rejected}");
 }
 
 #[test]
