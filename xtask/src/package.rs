@@ -2,6 +2,7 @@
 //!
 //! Both contain the same files, below a directory with the archive's name or below `/usr`. A Debian
 //! package is an archive with three members, which `ar` and `tar` can create without `dpkg`.
+//! `cargo-deb` would have to be compiled first, and would need the same list of files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

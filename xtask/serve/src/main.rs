@@ -33,7 +33,8 @@ async fn main() -> Result<()> {
     let no_cache = HeaderValue::from_static("no-cache");
     let files = SetResponseHeader::overriding(ServeDir::new(directory), CACHE_CONTROL, no_cache);
     loop {
-        let (stream, _) = listener.accept().await?;
+        // An error concerns only one connection.
+        let Ok((stream, _)) = listener.accept().await else { continue };
         // A response's head and body are separate writes, which Nagle's algorithm would delay.
         _ = stream.set_nodelay(true);
         let service = TowerToHyperService::new(files.clone());
