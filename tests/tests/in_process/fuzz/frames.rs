@@ -10,7 +10,7 @@ use coracle_core::api::coraclepb::{self as pb, Hello, PeerRequest};
 use coracle_core::api::etcdserverpb::HashKvRequest;
 use coracle_core::protocol;
 use coracle_server::embed::Member;
-use coracle_tests::wait::DEADLINE;
+use coracle_tests::wait::{DEADLINE, eventually};
 use prost::Message;
 
 use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
@@ -99,7 +99,10 @@ fn a_member_responds_to_mutated_frames_or_closes_the_connection() {
         let flags = ["listen-peer-urls", "initial-advertise-peer-urls"]
             .map(|flag| format!("--{flag}=unix://{}", socket.display()));
         let member = Member::start(&flags.each_ref().map(String::as_str)).unwrap();
-        let hello = member_hello(&socket);
+        // A new cluster adopts the newest protocol a moment after its start, which changes this.
+        let adopted =
+            || Ok(Some(member_hello(&socket)).filter(|it| it.protocol == protocol::NEWEST));
+        let hello = eventually("the newest protocol", adopted).unwrap();
         let fuzzer = Fuzzer { cases: 500, limit: Cost { bytes: 8 * MB, allocations: 200_000 } };
         fuzzer.run(
             |mutator| mutated(mutator, &hello),
