@@ -343,14 +343,23 @@ fn run_subset(
 ) -> Result<()> {
     let mut steps = Steps::default();
     let only = [&options.only[..], &options.processes].concat();
+    let mut site = None;
     for &part in parts.iter().filter(|part| part.is_in(subset)) {
         let value = part.value();
         let name = value.get_name();
         let purpose = value.get_help().cloned().unwrap_or_default().to_string();
         let is_long = options.long;
         let command = format!("cargo xtask test {name}{}", if is_long { " --long" } else { "" });
-        let mut context =
-            PartContext { part, subset, is_long, only: &only, command: &command, optional, runner };
+        let mut context = PartContext {
+            part,
+            subset,
+            is_long,
+            only: &only,
+            command: &command,
+            optional,
+            runner,
+            site: &mut site,
+        };
         if let Err(error) = steps.step(name, &purpose, || context.prepare()) {
             runner.record(Err(error), command);
         }
@@ -376,6 +385,8 @@ struct PartContext<'a> {
     command: &'a str,
     optional: &'a OptionalPrerequisites,
     runner: &'a mut Runner,
+    /// Serves the site until the queued tests have run.
+    site: &'a mut Option<BrowserFixture>,
 }
 
 impl PartContext<'_> {
@@ -653,6 +664,7 @@ impl PartContext<'_> {
             let fixture =
                 BrowserFixture::prepare(&www::build(self.wasm_build())?, self.wasm_build())?;
             fixture.provision(tests.iter_mut().map(|test| &mut test.command), self.is_long)?;
+            *self.site = Some(fixture);
         }
         self.queue(tests, &[]);
         Ok(())
