@@ -7,9 +7,11 @@ use std::net::Ipv4Addr;
 use std::{env, io, process, thread};
 
 use anyhow::{Context, Result, bail};
-use http::HeaderValue;
-use http::header::CACHE_CONTROL;
+use http::header::{CACHE_CONTROL, IF_MODIFIED_SINCE, IF_NONE_MATCH};
+use http::{HeaderValue, Request};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
@@ -37,7 +39,14 @@ async fn main() -> Result<()> {
         let Ok((stream, _)) = listener.accept().await else { continue };
         // A response's head and body are separate writes, which Nagle's algorithm would delay.
         _ = stream.set_nodelay(true);
-        let service = TowerToHyperService::new(files.clone());
+        let files = TowerToHyperService::new(files.clone());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            // Always send the whole file: tests measure it, and modification times are too coarse
+            // to tell two quick builds apart.
+            request.headers_mut().remove(IF_MODIFIED_SINCE);
+            request.headers_mut().remove(IF_NONE_MATCH);
+            files.call(request)
+        });
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }

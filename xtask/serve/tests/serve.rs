@@ -19,7 +19,8 @@ fn only_files_in_the_directory_are_served_until_the_input_closes() {
     let address = BufReader::new(server.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let send = |request: &str| {
         let mut stream = TcpStream::connect(&address).unwrap();
-        write!(stream, "{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        let headers = "Host: x\r\nConnection: close\r\nIf-None-Match: *";
+        write!(stream, "{request} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).unwrap();
         text
