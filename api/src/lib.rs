@@ -20,6 +20,7 @@ pub mod moment;
 pub mod raft;
 pub mod release;
 pub mod rpcs;
+pub mod standby;
 pub mod sync;
 pub mod text;
 pub mod undo;

@@ -54,6 +54,11 @@ impl<'a> PendingAudit<'a> {
         self.report(verdict);
     }
 
+    /// Reports nothing, because the command is proposed again under another guard.
+    pub(crate) fn cancel(mut self) {
+        self.command = None;
+    }
+
     fn report(&mut self, verdict: AuditVerdict<'_>) {
         if let Some(command) = self.command.take() {
             self.auditor.record(self.who, &command, verdict);

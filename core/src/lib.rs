@@ -9,6 +9,7 @@
 //! | [`snapshot`] | exports and imports the state as an etcd database file |
 //! | [`raft`] | replicates the log, and passes committed entries to `apply` |
 //! | [`apply`] | executes a command on the replicated state |
+//! | [`standby`] | the record and the decisions of a cluster that follows another |
 //! | [`watch`], [`timeline`], [`lineage`], [`recovery`] | events; times; state hashes; recoveries |
 //! | [`mvcc`], [`lease`], [`auth`], [`cluster`], [`quota`] | the parts of the replicated state |
 //! | [`backend`], [`wal`] | the database; the write-ahead log |
@@ -82,6 +83,7 @@ pub mod raft;
 mod record_file;
 pub mod recovery;
 pub mod snapshot;
+pub mod standby;
 pub mod timeline;
 pub mod trace;
 pub mod wal;

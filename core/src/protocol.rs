@@ -25,6 +25,8 @@ pub const NEWEST: u32 = 2;
 pub const RECOVERY: u32 = 2;
 /// The protocol that has the commands `TokenRevoke`, `PeerKeyUpdate` and `RootPasswordRotate`.
 pub const ACCESS_CONTROL: u32 = 2;
+/// The protocol that has the command `Standby`.
+pub const STANDBY: u32 = 2;
 /// The protocol of a cluster whose state has no protocol number.
 pub const OLDEST: u32 = 1;
 /// The version of this Coracle release, which members report to each other.

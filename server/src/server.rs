@@ -41,7 +41,7 @@ use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_api::rpc_properties;
 use coracle_core::api::coraclepb::Hello;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
-use coracle_core::node::{Node, StartError, StopReason};
+use coracle_core::node::{Node, StandbySetup, StartError, StopReason};
 use coracle_core::platform::journal::Journal;
 use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
@@ -72,6 +72,7 @@ use crate::front::traces::CallTracer;
 use crate::front::{Front, Handler, HttpEndpoints, ListenerSettings};
 use crate::http::HttpService;
 use crate::platform::memory::release_caches;
+use crate::platform::primary::GrpcPrimary;
 use crate::platform::{
     HandshakeThread, NativePlatform, PeerListener, TcpTransport, TransportIdentity,
 };
@@ -123,6 +124,8 @@ pub enum ServeError {
     Limits(String),
     #[error("cannot open --audit-log: {0}; specify a file in a directory that this user can write")]
     AuditLog(io::Error),
+    #[error("cannot use --standby-of: {0}")]
+    Standby(String),
     #[error("cannot use --backup-to: {0:#}")]
     Backup(anyhow::Error),
     #[error(
@@ -213,6 +216,7 @@ impl Server {
         startup_log::log_config(&config);
         // Report invalid flags before creating the data directory.
         Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
+        standby_setup(&config)?;
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
@@ -439,6 +443,12 @@ async fn wait_until_ready(
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
         let Some(file) = config.root_password.clone() else { return Ok(()) };
+        if member.standby().role().is_standby() {
+            tracing::info!(
+                "--root-password-file changes no users, because a standby has its primary's"
+            );
+            return Ok(());
+        }
         let (member, password) = (member.clone(), file.at_start.clone());
         let rotation = RootRotation::new(member.clone(), file, disk.member_directory());
         let may_rotate = restart.has_fresh_settings;
@@ -728,12 +738,13 @@ fn run_node(
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
                 .collect::<io::Result<Vec<_>>>()?;
+            let standby = standby_setup(&config)?;
             let wait = config.former_peers_wait;
             if let Some(own) = config.node.single_member_identity().filter(|_| peers.reject_peers) {
                 former_peers::fail_if_former_peer_connects(&listeners, own, wait).await?;
             }
             let member = tokio::select! {
-                member = Node::start::<BatchingRuntime>(config.node, Arc::new(native)) => member?,
+                member = Node::start_with::<BatchingRuntime>(config.node, Arc::new(native), standby) => member?,
                 never = reject_peers(&listeners), if peers.reject_peers => match never {},
             };
             node = Some(member.clone());
@@ -769,6 +780,11 @@ fn run_node(
             _ = timeout(SHUTDOWN_TIMEOUT, member.shutdown()).await;
         }
     });
+}
+
+fn standby_setup(config: &Config) -> Result<Option<StandbySetup>, ServeError> {
+    let primary = config.standby.as_ref().map(GrpcPrimary::new).transpose();
+    Ok(primary.map_err(ServeError::Standby)?.map(|primary| StandbySetup::new(Arc::new(primary))))
 }
 
 type PeerListeners = Vec<(AsyncListener, Option<Arc<Acceptor>>)>;

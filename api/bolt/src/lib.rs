@@ -36,7 +36,9 @@ mod reader;
 mod tree;
 mod writer;
 
-pub use reader::{Bucket, Cursor, Database, Entry, ReadAt, ReadError, VisitedPages};
+pub use reader::{
+    Bucket, Cursor, CursorPosition, Database, Entry, ReadAt, ReadError, VisitedPages,
+};
 pub use writer::{Layout, WriteError, Writer};
 
 #[cfg(test)]

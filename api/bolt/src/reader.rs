@@ -195,6 +195,12 @@ impl<R: ReadAt> Database<R> {
         Cursor::new(self, &bucket.content, 0, visited)
     }
 
+    /// Continues where a cursor of this database was [suspended](Cursor::suspend).
+    pub fn resume(&self, position: CursorPosition) -> Cursor<'_, R> {
+        let CursorPosition { path, last_key, visited } = position;
+        Cursor { database: self, flags: 0, path, last_key, visited }
+    }
+
     /// The pages of the tree of buckets, as the initial `visited` set for
     /// [`Database::entries_unvisited`].
     pub fn visited(&self) -> VisitedPages {
@@ -330,6 +336,13 @@ pub struct Cursor<'a, R> {
     visited: VisitedPages,
 }
 
+/// The state of a [`Cursor`], which does not borrow its database.
+pub struct CursorPosition {
+    path: Vec<Node>,
+    last_key: Option<Bytes>,
+    visited: VisitedPages,
+}
+
 impl<'a, R: ReadAt> Cursor<'a, R> {
     fn new(
         database: &'a Database<R>,
@@ -402,6 +415,10 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
             return Ok(Some((page, entry)));
         }
         Ok(None)
+    }
+
+    pub fn suspend(self) -> CursorPosition {
+        CursorPosition { path: self.path, last_key: self.last_key, visited: self.visited }
     }
 
     /// The pages visited so far.

@@ -98,8 +98,8 @@ impl Flag {
 }
 
 /// Coracle's extensions: the commands that etcdctl lacks.
-const EXTENSION_COMMANDS: [&str; 7] =
-    ["backup", "caller", "diagnose", "locks", "revision", "undo", "upload"];
+const EXTENSION_COMMANDS: [&str; 8] =
+    ["backup", "caller", "diagnose", "locks", "revision", "standby", "undo", "upload"];
 
 /// A command, or a group of commands. `F` is the function that runs one.
 pub(crate) struct Command<F: 'static> {

@@ -16,6 +16,9 @@ use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{Moment, MomentRequest};
+use coracle_api::standby::{
+    StandbyControlRequest, StandbyControlResponse, StandbyStatus, StandbyStatusRequest,
+};
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
 
@@ -168,6 +171,8 @@ pub trait Client {
     // Only Coracle's server has these RPCs.
     declare! { moment Moment Reads MomentRequest Moment; }
     declare! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
+    declare! { standby_status StandbyStatus Reads StandbyStatusRequest StandbyStatus; }
+    declare! { standby_control StandbyControl Writes StandbyControlRequest StandbyControlResponse; }
 
     /// Opens a watch stream that requires its member to have a leader (metadata `hasleader: true`).
     /// Returns immediately, because a server may withhold its response headers until it has a

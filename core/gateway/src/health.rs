@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::{AlarmMember, AlarmType, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeInfo};
+use coracle_core::standby::StandbyRole;
 use http::{Method, Response, StatusCode};
 use tracing::{debug, warn};
 
@@ -146,8 +147,15 @@ async fn serve_health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
     // a restart does not fix a diverged member.
     let divergence = node.client_rejection().filter(|_| !serializable).map(|_| {
         // A member that is still waiting for its cluster is unhealthy for lack of a leader.
-        let is_waiting = node.reporter().startup_wait().is_some();
-        if is_waiting { "RAFT NO LEADER" } else { "DATA DIFFERS" }.to_owned()
+        let standby = node.standby();
+        let is_waiting = node.reporter().startup_wait().is_some()
+            || matches!(standby.role(), StandbyRole::Joining | StandbyRole::Seeding);
+        match standby.fenced_by {
+            0 if is_waiting => "RAFT NO LEADER",
+            0 => "DATA DIFFERS",
+            _ => "ALARM CORRUPT",
+        }
+        .to_owned()
     });
     let reason =
         match divergence.or_else(|| unhealthy_reason(&node.info(), serializable, &excluded)) {

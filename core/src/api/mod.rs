@@ -28,3 +28,9 @@ impl coraclepb::PeerResponse {
         coraclepb::PeerResponse { response: Some(response), summary: None }
     }
 }
+
+impl From<coraclepb::standby_command::Step> for coraclepb::command::Request {
+    fn from(step: coraclepb::standby_command::Step) -> coraclepb::command::Request {
+        Self::Standby(Box::new(coraclepb::StandbyCommand { step: Some(step) }))
+    }
+}

@@ -2,6 +2,8 @@
 
 use super::{Access, ReplicatedState, reads_few_keys};
 use crate::api::coraclepb::command::Request;
+use crate::api::coraclepb::standby_command::Step;
+use crate::api::coraclepb::{StagedPublication, StandbyCommand};
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, TxnRequest};
 use crate::key_range::KeyRange;
@@ -38,12 +40,28 @@ impl ReplicatedState {
             Request::Txn(txn) => self.subtract_txn_cost(txn, &mut left),
             Request::LeaseRevoke(revoke) => return self.lessor.key_count(revoke.id),
             Request::LeaseCheckpoint(request) => return request.checkpoints.len(),
+            Request::Standby(command) => return self.standby_cost(command),
             _ => {}
         }
         let keys = (budget - left) / KEY_COST;
         match keys >= limit.min(STEP_KEYS) || reads_few_keys(request) {
             true => keys,
             false => keys.max(self.bytes_read(request) / BYTES_PER_KEY),
+        }
+    }
+
+    fn standby_cost(&self, command: &StandbyCommand) -> usize {
+        let staged = || self.standby.record().staged_count as usize;
+        let state = || self.store.key_count() as usize + self.lessor.count();
+        match &command.step {
+            Some(Step::Replicate(revisions)) => revisions.events.len(),
+            Some(Step::Leases(changes)) => changes.granted.len() + changes.revoked.len(),
+            Some(Step::Publish(StagedPublication { seed: Some(seed), .. })) => {
+                staged() + state() + seed.leases.len()
+            }
+            Some(Step::Begin(_)) => staged() + state(),
+            Some(Step::Publish(_) | Step::Discard(_) | Step::Promote(_) | Step::End(_)) => staged(),
+            _ => 0,
         }
     }
 

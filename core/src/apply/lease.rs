@@ -67,13 +67,13 @@ impl ReplicatedState {
         Ok(Reply::LeaseCheckpoint)
     }
 
-    fn store_lease(&self, id: i64) {
+    pub(super) fn store_lease(&self, id: i64) {
         if let Some(record) = self.lessor.lease_record(id) {
             self.backend.put(Bucket::Lease, lease_record_key(id), record.encode_to_vec().into());
         }
     }
 }
 
-fn lease_record_key(id: i64) -> Bytes {
+pub(super) fn lease_record_key(id: i64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }

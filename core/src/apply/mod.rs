@@ -21,6 +21,7 @@ mod lease;
 mod put;
 mod reads;
 mod revision_raise;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -31,6 +32,7 @@ pub use context::{ApplyContext, LeaseAttachments};
 pub use delete_range::delete_range;
 pub use put::put;
 pub(crate) use reads::{Access, reads_few_keys};
+pub(crate) use standby::outdated_step_error;
 pub use txn::{CompareEvaluator, is_read_only, read_only_ranges, txn};
 
 use std::sync::Arc;
@@ -56,6 +58,7 @@ use crate::lineage::Lineage;
 use crate::mvcc::{CommittedTxn, LoadedKeySpace, Store, TxnChanges};
 use crate::quota::{self, Quota};
 use crate::recovery::Recoveries;
+use crate::standby::{StandbyState, changes_replicated_data, read_only_error};
 use crate::timeline::{Timeline, is_backed_up, may_hold_secret};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
@@ -80,6 +83,7 @@ pub struct ReplicatedState {
     pub timeline: Timeline,
     pub lineage: Arc<Lineage>,
     pub recoveries: Arc<Recoveries>,
+    pub standby: Arc<StandbyState>,
 }
 
 impl ReplicatedState {
@@ -115,6 +119,8 @@ impl ReplicatedState {
         let timeline = Timeline::open(backend.clone(), store.clone())?;
         let lineage = Arc::new(Lineage::open(backend.clone(), store.clone())?);
         let recoveries = Arc::new(Recoveries::open(backend.clone())?);
+        let standby =
+            Arc::new(StandbyState::open(backend.clone(), members.clone(), alarms.clone())?);
         Ok(ReplicatedState {
             backend,
             store,
@@ -128,6 +134,7 @@ impl ReplicatedState {
             timeline,
             lineage,
             recoveries,
+            standby,
         })
     }
 
@@ -153,7 +160,12 @@ impl ReplicatedState {
         self.timeline.reload()?;
         self.lineage.reload()?;
         self.recoveries.reload()?;
-        self.hub.reset(self.store.current_revision());
+        let replacements = self.standby.replacements();
+        self.standby.reload()?;
+        match self.standby.replacements() == replacements {
+            true => self.hub.reset(self.store.current_revision()),
+            false => self.hub.restart(self.store.current_revision()),
+        }
         Ok(())
     }
 
@@ -217,7 +229,7 @@ impl ReplicatedState {
         let is_confidential = may_hold_secret(&request);
         let outcome = match rejection {
             Some(rejected) => Err(rejected),
-            None => self.execute(index, request, is_awaited)?,
+            None => self.execute(index, request, is_awaited, command.unix_millis)?,
         };
         if is_confidential && outcome.is_err() {
             self.timeline.record_rejection(index)?;
@@ -230,7 +242,16 @@ impl ReplicatedState {
         Ok((command.id, operation, outcome))
     }
 
-    fn execute(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {
+    fn execute(
+        &self,
+        index: u64,
+        request: Request,
+        is_awaited: bool,
+        unix_millis: u64,
+    ) -> Result<Outcome, Fatal> {
+        if self.standby.stored_role().is_standby() && changes_replicated_data(&request) {
+            return Ok(Err(read_only_error()));
+        }
         let cost = quota_cost(&request);
         if let Err(rejected) = self.check_alarms(&request, cost) {
             return Ok(Err(rejected));
@@ -250,7 +271,7 @@ impl ReplicatedState {
             }
             Request::LeaseCheckpoint(request) => self.lease_checkpoint(index, &request),
             Request::Alarm(request) => {
-                let alarms = self.alarms.apply(&request);
+                let alarms = self.change_alarms(&request);
                 Ok(Reply::Alarm(pb::AlarmResponse { header: None, alarms }))
             }
             Request::MemberAdd(request) => self.members.add(request).map(Reply::Members),
@@ -278,6 +299,9 @@ impl ReplicatedState {
                 self.raise_revision(raise)?;
                 Ok(Reply::Empty)
             }
+            Request::Standby(command) => {
+                self.standby_step(command.step.ok_or_else(unknown_command_error)?, unix_millis)?
+            }
             Request::ClusterVersionSet(request) => {
                 let version = request.version.parse().map_err(|ParseVersionError| {
                     let detail = format!("a committed cluster version '{}'", request.version);
@@ -291,6 +315,24 @@ impl ReplicatedState {
                 Ok(Reply::ClusterVersion)
             }
         })
+    }
+
+    fn change_alarms(&self, request: &pb::AlarmRequest) -> Vec<pb::AlarmMember> {
+        let is_fence = self.standby.is_fence(request.member_id);
+        // A delayed request of the primary must not fence a cluster that has become its standby.
+        if is_fence
+            && request.action() == AlarmAction::Activate
+            && self.standby.stored_role().is_standby()
+        {
+            return Vec::new();
+        }
+        let alarms = self.alarms.apply(request);
+        if is_fence {
+            self.standby.find_fence();
+            self.standby.wake_waiters();
+            self.hub.wake_streams();
+        }
+        alarms
     }
 
     /// Passes the events of a new revision to the watchers.
@@ -366,6 +408,7 @@ impl Authorizer<'_> {
             | Request::MemberPublish(_)
             | Request::ProtocolSet(_)
             | Request::RevisionRaise(_)
+            | Request::Standby(_)
             | Request::ClusterVersionSet(_)
             | Request::DowngradeInfoSet(_)
             | Request::Auth(_) => self.auth.check_admin(self.who),
@@ -404,6 +447,7 @@ fn operation_name(request: &Request) -> &'static str {
         Request::Auth(command) => auth_operation_name(command),
         Request::ProtocolSet(_) => "ProtocolSet",
         Request::RevisionRaise(_) => "RevisionRaise",
+        Request::Standby(_) => "Standby",
         Request::ClusterVersionSet(_) => "ClusterVersionSet",
         Request::DowngradeInfoSet(_) => "DowngradeInfoSet",
     }

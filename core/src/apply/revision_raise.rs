@@ -12,7 +12,9 @@ impl ReplicatedState {
     /// Applies `raise`. Applying it again changes nothing, so a leader can retry it.
     pub(crate) fn raise_revision(&self, raise: RevisionRaise) -> Result<(), Fatal> {
         self.members.protocol.set(protocol::RECOVERY)?;
-        if (self.store.current_revision() + 1..=MAX_REVISION).contains(&raise.revision) {
+        let may_raise = self.prepare_standby_for(&raise);
+        if may_raise && (self.store.current_revision() + 1..=MAX_REVISION).contains(&raise.revision)
+        {
             self.recoveries.record_raised_revision(raise.revision);
             self.store.skip_to_revision(raise.revision);
             if raise.committed_revision != 0 {

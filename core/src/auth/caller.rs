@@ -27,6 +27,9 @@ pub struct Credentials {
     pub auditor: Option<Arc<dyn Auditor>>,
     /// Takes the place of the token in a call that may outlast it. Only the node sets it.
     pub login: Option<Box<Login>>,
+    /// Whether a [fence](crate::standby) lets the call through, as it does a standby's. This grants
+    /// no permissions.
+    pub passes_fence: bool,
 }
 
 impl Caller {
@@ -38,6 +41,18 @@ impl Caller {
     /// A client with a token.
     pub fn with_token(token: impl Into<String>) -> Caller {
         Caller::Client(Credentials { token: Some(token.into()), ..Credentials::default() })
+    }
+
+    /// This caller, for a request that an operator needs on a fenced cluster.
+    pub(crate) fn passing_fence(&self) -> Caller {
+        match self {
+            Caller::Internal => Caller::Internal,
+            Caller::Client(it) => Caller::Client(Credentials { passes_fence: true, ..it.clone() }),
+        }
+    }
+
+    pub(crate) fn passes_fence(&self) -> bool {
+        !matches!(self, Caller::Client(Credentials { passes_fence: false, .. }))
     }
 
     pub(crate) fn auditor(&self) -> Option<&Arc<dyn Auditor>> {

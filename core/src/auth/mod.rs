@@ -24,6 +24,7 @@
 //! (`platform::PasswordHasher`, `platform::TokenSigner`), and it reads no clock.
 
 mod caller;
+mod copy;
 mod logins;
 mod manage;
 mod peer_key;

@@ -68,6 +68,15 @@ pub struct LoadedAuth {
     revision: u64,
 }
 
+impl StoredAuth {
+    /// Reads the users and roles in `contents`.
+    pub(crate) fn load(contents: &dyn Contents) -> Result<StoredAuth, Fatal> {
+        let LoadedAuth { state, enabled, revision } = LoadedAuth::load(contents)?;
+        let (users, roles) = (state.users.into_values(), state.roles.into_values());
+        Ok(StoredAuth { enabled, revision, users: users.collect(), roles: roles.collect() })
+    }
+}
+
 impl LoadedAuth {
     /// Reads the users and roles in `contents`.
     pub fn load(contents: &dyn Contents) -> Result<LoadedAuth, Fatal> {
@@ -216,8 +225,11 @@ impl AuthStore {
 
     /// Increments the auth revision, and invalidates the cached permissions. AUTH-04.
     pub(super) fn commit_revision(&self, state: &mut AuthState) {
+        self.set_revision(state, self.revision() + 1);
+    }
+
+    pub(super) fn set_revision(&self, state: &mut AuthState, revision: u64) {
         state.permissions.clear();
-        let revision = self.revision() + 1;
         put_revision(&self.backend, revision);
         self.revision.store(revision, Ordering::Release);
     }
@@ -329,7 +341,7 @@ fn decode_name(key: &Bytes) -> Result<String, Fatal> {
 
 /// Converts a stored name to a string. The name is valid UTF-8, because it came from a request or
 /// was validated when it was loaded.
-fn name_to_string(name: &[u8]) -> String {
+pub(super) fn name_to_string(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 

@@ -199,6 +199,13 @@ impl Lessor {
         Ok(())
     }
 
+    /// Creates a lease of a standby's primary, or changes its TTL.
+    pub(crate) fn upsert(&self, LeaseRecord { id, ttl, remaining_ttl }: LeaseRecord) {
+        let mut state = self.state.lock();
+        let lease = state.leases.entry(id).or_default();
+        (lease.ttl, lease.remaining_ttl) = (ttl, remaining_ttl);
+    }
+
     /// Removes lease `id` and returns its keys, sorted. The caller must delete them in one
     /// revision.
     pub fn revoke(&self, id: i64) -> Result<BTreeSet<Bytes>, Error> {

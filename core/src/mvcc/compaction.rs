@@ -80,7 +80,10 @@ pub(super) fn finished_revision(contents: &dyn Contents) -> Result<Option<i64>, 
     load_meta_revision(contents, FINISHED_COMPACTION_KEY)
 }
 
-fn load_meta_revision(contents: &dyn Contents, name: &[u8]) -> Result<Option<i64>, Fatal> {
+pub(super) fn load_meta_revision(
+    contents: &dyn Contents,
+    name: &[u8],
+) -> Result<Option<i64>, Fatal> {
     let stored = contents.get(Bucket::Meta, name)?;
     stored.map(|stored| Ok(decode_revision(&stored)?.main)).transpose()
 }
@@ -93,13 +96,19 @@ impl Store {
     /// [`Error::FutureRev`] if it is above the current revision (CMP-01).
     pub fn compact(&self, revision: i64) -> Result<(), Error> {
         let _writer = self.writer.lock();
-        let previous = self.compact_revision();
-        if revision <= previous {
+        if revision <= self.compact_revision() {
             return Err(Error::Compacted);
         }
         if revision > self.current_revision() {
             return Err(Error::FutureRev);
         }
+        self.schedule_compaction(revision);
+        Ok(())
+    }
+
+    /// The caller holds the writer's lock.
+    pub(super) fn schedule_compaction(&self, revision: i64) {
+        let previous = self.compact_revision();
         self.store_meta_revision(SCHEDULED_COMPACTION_KEY, revision);
         let mut compaction = self.compaction.lock();
         self.compact_revision.store(revision, Ordering::Release);
@@ -111,7 +120,6 @@ impl Store {
         }
         drop(compaction);
         self.compaction_ready.notify();
-        Ok(())
     }
 
     /// Removes old changes, about `batch` of them; returns false if there are none left.
@@ -200,7 +208,7 @@ impl Store {
         backend.flush()
     }
 
-    fn store_meta_revision(&self, name: &'static [u8], revision: i64) {
+    pub(super) fn store_meta_revision(&self, name: &'static [u8], revision: i64) {
         let value = Revision::put(revision, 0).stored_key();
         self.backend.put(Bucket::Meta, Bytes::from_static(name), value.into());
     }

@@ -38,10 +38,14 @@ pub struct HashKvSteps {
     /// The store's count of installed raft snapshots when the pass began.
     snapshot_installs: u64,
     reads_large_values: bool,
+    /// The compact revision to assume instead of the store's own.
+    compact_revision: Option<i64>,
 }
 
 /// One hashing pass over the stored changes.
 pub(super) struct HashPass {
+    /// The store's compact revision when the pass began.
+    began_at_compaction: i64,
     compact_revision: i64,
     hash_revision: i64,
     /// Changes up to the compact revision are hashed only if they are visible at this revision.
@@ -68,12 +72,24 @@ enum HiddenSearch {
 impl HashKvSteps {
     /// Starts a hash of the state at `revision` (0: the current one at the first step).
     pub fn new(revision: i64) -> HashKvSteps {
-        HashKvSteps { revision, pass: None, snapshot_installs: 0, reads_large_values: true }
+        HashKvSteps {
+            revision,
+            pass: None,
+            snapshot_installs: 0,
+            reads_large_values: true,
+            compact_revision: None,
+        }
     }
 
     /// Computes the same hash from the stored checksums of large values, without reading them.
     pub fn trusting_checksums(self) -> HashKvSteps {
         HashKvSteps { reads_large_values: false, ..self }
+    }
+
+    /// Computes the hash that the store would have after a compaction at `revision`. The hash fails
+    /// with [`Error::Compacted`] if the store has been compacted further.
+    pub(crate) fn as_compacted_at(self, revision: i64) -> HashKvSteps {
+        HashKvSteps { compact_revision: Some(revision), ..self }
     }
 
     /// Does the next step; returns `None` if there is more to read.
@@ -100,15 +116,18 @@ impl HashKvSteps {
     fn begin(&self, store: &Store) -> Result<Arc<Mutex<HashPass>>, Error> {
         // No compaction may be scheduled and begin its removal before the pass is registered.
         let _compaction = store.compaction.lock();
-        let compact_revision = store.compact_revision();
+        let compact_revision = self.compact_revision.unwrap_or(store.compact_revision());
         let current = store.current_revision();
-        if self.revision > 0 && self.revision < compact_revision {
+        if (1..compact_revision).contains(&self.revision)
+            || compact_revision < store.compact_revision()
+        {
             return Err(Error::Compacted);
         }
         if self.revision > current {
             return Err(Error::FutureRev);
         }
         let pass = Arc::new(Mutex::new(HashPass {
+            began_at_compaction: store.compact_revision(),
             compact_revision,
             hash_revision: if self.revision == 0 { current } else { self.revision },
             visible_at: None,
@@ -263,7 +282,7 @@ impl Store {
         let passes = Vec::from_iter(self.hash_passes.lock().iter().filter_map(Weak::upgrade));
         for pass in passes {
             let mut pass = pass.lock();
-            if pass.compact_revision < revision && !pass.is_complete {
+            if pass.began_at_compaction < revision && !pass.is_complete {
                 return pass.step(self).map(|()| true);
             }
         }

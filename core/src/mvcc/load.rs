@@ -9,6 +9,7 @@ use super::index::Index;
 use super::key_index::Generation;
 use super::load_buffer::LoadBuffer;
 use super::revision::Revision;
+use super::staging::staged_after;
 use super::store::decode_revision;
 use crate::backend::{Bucket, Contents};
 use crate::error::Fatal;
@@ -16,9 +17,9 @@ use crate::error::Fatal;
 /// The fields of a stored `mvccpb.KeyValue` that the index needs. Decoding into this type skips the
 /// value.
 #[derive(Clone, PartialEq, Message)]
-struct IndexedFields {
+pub(super) struct IndexedFields {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     #[prost(int64, tag = "2")]
     create_revision: i64,
     #[prost(int64, tag = "4")]
@@ -27,24 +28,34 @@ struct IndexedFields {
     lease: i64,
 }
 
+impl IndexedFields {
+    /// Replaces the fields with those of `stored`, the value of `change`.
+    pub(super) fn read(&mut self, change: Revision, stored: &[u8]) -> Result<Generation, Fatal> {
+        self.clear();
+        self.merge(stored).map_err(|error| {
+            Fatal::Backend(format!("the value of {change} is corrupt: {error}"))
+        })?;
+        let IndexedFields { create_revision: created, version, lease, .. } = *self;
+        Ok(match change.is_tombstone() {
+            true => Generation::default(),
+            false => Generation { created, version, lease },
+        })
+    }
+}
+
 /// Builds the index from the key bucket. Also returns the newest revision, if any.
 pub(super) fn build_index(contents: &dyn Contents) -> Result<(Index, Option<Revision>), Fatal> {
+    let last_visible = staged_after(contents)?.unwrap_or(i64::MAX);
     thread::scope(|scope| {
         let mut builder = Builder::default();
         let (mut changes, mut newest) = (LoadBuffer::default(), None);
         let mut kv = IndexedFields::default();
         contents.visit(Bucket::Key, &mut |stored_key, stored| {
             let change = decode_revision(stored_key)?;
-            kv.clear();
-            kv.merge(stored).map_err(|error| {
-                Fatal::Backend(format!("the value of {change} is corrupt: {error}"))
-            })?;
-            let generation = match change.is_tombstone() {
-                true => Generation::default(),
-                false => {
-                    Generation { created: kv.create_revision, version: kv.version, lease: kv.lease }
-                }
-            };
+            if change.main > last_visible {
+                return Ok(());
+            }
+            let generation = kv.read(change, stored)?;
             changes.add(&kv.key, change, generation);
             newest = Some(change);
             if changes.is_full() {

@@ -58,6 +58,7 @@ mod range_reader;
 mod range_stream;
 mod revision;
 mod sorted_runs;
+mod staging;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -79,6 +80,7 @@ pub(crate) use range_reader::KEY_VALUE_OVERHEAD;
 pub use range_reader::RangeReader;
 pub use range_stream::RangeCursor;
 pub use revision::Revision;
+pub(crate) use staging::{LeaseMove, staged_after};
 pub use store::{LoadedKeySpace, Store};
 pub use txn::{CommittedTxn, TxnChanges, WriteTxn};
 pub use usage::{PrefixUsage, Usage, UsageScan};

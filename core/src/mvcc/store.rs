@@ -26,7 +26,7 @@ use crate::notify::Notify;
 use crate::sync::{Mutex, RwLock};
 
 /// The revision of a new store (REV-01).
-const FIRST_REVISION: i64 = 1;
+pub(super) const FIRST_REVISION: i64 = 1;
 /// The compact revision of a store that was never compacted.
 pub(super) const NEVER_COMPACTED: i64 = -1;
 

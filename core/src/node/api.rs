@@ -4,6 +4,9 @@
 use bytes::Bytes;
 use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use coracle_api::moment::{Moment, MomentRequest};
+use coracle_api::standby::{
+    StandbyControlRequest, StandbyControlResponse, StandbyStatus, StandbyStatusRequest,
+};
 use prost::Message;
 
 use super::Node;
@@ -55,6 +58,10 @@ delegate! {
     }
     inspector {
         moment(MomentRequest) -> Moment;
+    }
+    standby {
+        standby_status(StandbyStatusRequest) -> StandbyStatus;
+        standby_control(StandbyControlRequest) -> StandbyControlResponse;
     }
     backup {
         end_backup(EndBackupRequest) -> EndBackupResponse;

@@ -1,5 +1,6 @@
 //! Keeps clients from a state that may be older than the one they have seen: a recovered state
-//! before its revision is raised, a copy of the data directory, or an empty one.
+//! before its revision is raised, a copy of the data directory, an empty one, a standby without its
+//! seed, or a primary that its standby has replaced.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,13 +9,17 @@ use std::time::Duration;
 
 use super::config::NodeConfig;
 use super::divergence::DivergenceDetector;
+use crate::apply::ReplicatedState;
 use crate::error::{Code, Error};
 use crate::platform::Runtime;
 use crate::recovery::Recoveries;
+use crate::standby::{StandbyRole, StandbyState};
 use crate::sync::Mutex;
 
 /// How often a waiting request checks the gate.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+const FENCED: &str = "a standby has fenced this cluster, and is the primary now; connect to it";
 
 /// Why a member that has started serves no keys yet. The lists have the names of silent members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +83,7 @@ impl fmt::Display for StartupWait {
 pub(super) struct ClientGate {
     pub divergence: Arc<DivergenceDetector>,
     pub recoveries: Arc<Recoveries>,
+    pub standby: Arc<StandbyState>,
     runtime: Runtime,
     /// How long a request waits for the gate, so that clients do not notice a first election.
     timeout: Duration,
@@ -91,11 +97,12 @@ impl ClientGate {
         config: &NodeConfig,
         runtime: Runtime,
         divergence: &Arc<DivergenceDetector>,
-        recoveries: &Arc<Recoveries>,
+        state: &ReplicatedState,
     ) -> ClientGate {
         ClientGate {
             divergence: divergence.clone(),
-            recoveries: recoveries.clone(),
+            recoveries: state.recoveries.clone(),
+            standby: state.standby.clone(),
             runtime,
             timeout: config.election_timeout * 3,
             wait: Mutex::default(),
@@ -117,14 +124,47 @@ impl ClientGate {
     /// The error with which all reads and writes are rejected. Its code makes clients retry on
     /// another member.
     pub(super) fn rejection(&self) -> Option<Error> {
-        let waiting = |wait| Error::Other(Code::Unavailable, format!("etcdserver: {wait}"));
-        self.divergence.rejection().or_else(|| self.startup_wait().map(waiting))
+        self.rejection_for(false)
     }
 
-    /// Fails if this member rejects clients, after a bounded wait.
-    pub(super) async fn admit(&self) -> Result<(), Error> {
+    /// The rejection for a caller that [passes a fence](crate::auth::Credentials), or does not.
+    pub(super) fn rejection_for(&self, passes_fence: bool) -> Option<Error> {
+        let reason = || {
+            let wait = self.startup_wait().map(|wait| wait.to_string());
+            wait.or_else(|| self.standby_wait(passes_fence).map(str::to_owned))
+                .or_else(|| self.is_fenced_for(passes_fence).then(|| FENCED.to_owned()))
+        };
+        let unavailable = |reason| Error::Other(Code::Unavailable, format!("etcdserver: {reason}"));
+        self.divergence.rejection().or_else(|| reason().map(unavailable))
+    }
+
+    fn is_fenced_for(&self, passes_fence: bool) -> bool {
+        !passes_fence && self.standby.fenced_by().is_some()
+    }
+
+    fn standby_wait(&self, passes_fence: bool) -> Option<&'static str> {
+        match self.standby.role() {
+            StandbyRole::Joining if !passes_fence && self.standby.fenced_by().is_none() => Some(
+                "this member has --standby-of, but does not follow its primary yet; see `coracle \
+                 ctl standby status`",
+            ),
+            StandbyRole::Seeding => Some(
+                "this standby has no copy of its primary yet; see `coracle ctl standby status`",
+            ),
+            _ => None,
+        }
+    }
+
+    /// Fails if this member rejects the caller, after a bounded wait.
+    pub(super) async fn admit(&self, passes_fence: bool) -> Result<(), Error> {
         self.divergence.admit().await?;
-        self.wait_while(|| self.startup_wait().is_some()).await
+        let is_closed =
+            || self.startup_wait().is_some() || self.standby_wait(passes_fence).is_some();
+        self.wait_while(is_closed).await?;
+        match self.is_fenced_for(passes_fence) {
+            true => self.rejection().map_or(Ok(()), Err),
+            false => Ok(()),
+        }
     }
 
     /// Fails unless the state's recovery marks are cleared, after a bounded wait. A member can

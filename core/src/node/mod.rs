@@ -13,6 +13,7 @@
 //! | `start`, `api` | opens the files and spawns the tasks; etcd's API as methods of [`Node`] |
 //! | [`Node`] | owns the parts |
 //! | `service` | one struct for each of etcd's services, and one for requests from peers |
+//! | `standby` | replication from a primary, forwarding to it, and promotion |
 //! | `host` | reports, inspection, backup, hibernation and the peer key, for the host |
 //! | `task` | one struct for each background task |
 //! | `replication` | the receivers of entries, snapshots and forwarded writes; commit stalls |
@@ -46,12 +47,14 @@ mod request_path;
 mod response;
 mod service;
 mod space;
+mod standby;
 mod start;
 mod task;
 mod version;
 
 use std::sync::Arc;
 
+use coracle_api::standby::StandbyStatus;
 use futures_util::future::{BoxFuture, join};
 
 use self::handles::Handles;
@@ -60,6 +63,7 @@ use self::replication::commit_stall::CommitMonitor;
 use self::replication::forward_receiver::ForwardReceiver;
 use self::replication::snapshot_receiver::SnapshotReceiver;
 use self::request_path::RequestPath;
+use self::request_path::router::Router;
 use self::service::admission::WriteAdmission;
 use self::service::auth::AuthService;
 use self::service::cluster::ClusterService;
@@ -69,6 +73,7 @@ use self::service::lease::LeaseService;
 use self::service::lock::LockService;
 use self::service::maintenance::MaintenanceService;
 use self::service::peer::PeerService;
+use self::service::standby::StandbyService;
 use self::service::watch::WatchService;
 use self::task::cluster_id_monitor::ClusterIdMonitor;
 use self::task::compaction::Compactor;
@@ -112,6 +117,7 @@ pub use service::kv::KvService;
 pub use service::maintenance::MaintenanceSnapshot;
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
+pub use standby::StandbySetup;
 pub use task::cluster_id_monitor::OTHER_CLUSTER_REMEDY;
 pub use task::corruption::CorruptionChecker;
 pub use task::quota::QuotaGuard;
@@ -121,6 +127,7 @@ pub use version::{ETCD_VERSION, STORAGE_VERSION};
 pub struct Node {
     handles: Handles,
     request_path: RequestPath,
+    router: Arc<Router>,
 
     // etcd's services.
     kv: Arc<KvService>,
@@ -132,6 +139,7 @@ pub struct Node {
     lock: Arc<LockService>,
     election: Arc<ElectionService>,
     wait_queue: Arc<WaitQueue>,
+    standby: StandbyService,
 
     // Handlers for requests from other members.
     peer_service: Arc<PeerService>,
@@ -158,15 +166,16 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(handles: Handles) -> Node {
+    fn new(handles: Handles, standby: Option<StandbySetup>) -> Node {
         let request_path = RequestPath::new(&handles);
         let (base, path) = (&handles, &request_path);
+        let router = Router::new(base, path, standby.map(|setup| setup.link(base, path)));
         let admission = WriteAdmission::new(base, path);
         let quota_guard = QuotaGuard::new(base, path);
         let compactor = Compactor::new(base);
-        let kv = KvService::new(base, path, &admission, &quota_guard, &compactor);
+        let kv = KvService::new(base, path, &router, &admission, &quota_guard, &compactor);
         let watch = WatchService::new(base, path);
-        let lease = LeaseService::new(base, path, &quota_guard);
+        let lease = LeaseService::new(base, path, &router, &quota_guard);
         let wait_queue = WaitQueue::new(base, &kv, &watch, &lease);
         let commit_monitor = CommitMonitor::new(base);
         let reporter = Reporter::new(base, path, &commit_monitor);
@@ -185,7 +194,8 @@ impl Node {
                 &version_monitor,
                 &corruption_checker,
             ),
-            auth: AuthService::new(base, path),
+            auth: AuthService::new(base, path, &router),
+            standby: StandbyService::new(base, path, &router),
             lock: LockService::new(&kv, &wait_queue),
             election: ElectionService::new(&kv, &watch, &wait_queue),
             peer_service: PeerService::new(
@@ -197,7 +207,7 @@ impl Node {
                 &snapshot_receiver,
                 &append_receiver,
             ),
-            inspector: Inspector::new(base, path),
+            inspector: Inspector::new(base, path, &router),
             backup: BackupSource::new(base, path),
             hibernation: Hibernation::new(base, path, &lease_expirer),
             peer_key: PeerKeyRegistry::new(base, path),
@@ -221,6 +231,7 @@ impl Node {
             lease_expirer,
             quota_guard,
             version_monitor,
+            router,
             request_path,
             handles,
         }
@@ -284,6 +295,16 @@ impl Node {
     /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
     pub fn has_leader(&self) -> bool {
         self.request_path.leader.has_leader()
+    }
+
+    /// Whether the member has a leader and, if it is a standby's, follows its primary.
+    pub fn can_commit(&self) -> bool {
+        self.has_leader() && self.router.has_primary_if_needed()
+    }
+
+    /// The member's part in the replication between two sites.
+    pub fn standby(&self) -> StandbyStatus {
+        self.standby.status()
     }
 
     /// Returns once the leader is lost; see [`LeaderLossDetector`].

@@ -11,6 +11,7 @@ mod faulty_disk;
 pub mod journal;
 mod memory_disk;
 mod password_hash;
+mod primary;
 mod runtime;
 mod split_mix;
 
@@ -20,6 +21,7 @@ pub use disk::{CORRUPT_FILE_PREFIX, Disk, File, FileIdentity};
 pub use faulty_disk::{Fault, FaultyDisk, surviving_ranges};
 pub use memory_disk::MemoryDisk;
 pub use password_hash::{hash_password, verify_password};
+pub use primary::{CallError, Primary, PrimaryCall, PrimaryResponses};
 pub use runtime::{Runtime, Sleep};
 pub use split_mix::SplitMix64;
 

@@ -192,6 +192,7 @@ impl RecoveryCause {
             RecoveryCause::Restore => "was restored",
             RecoveryCause::Force => "was forced to continue from one member",
             RecoveryCause::Copy => "continued from a copy of a data directory",
+            RecoveryCause::Failover => "failed over from its primary",
         }
     }
 }

@@ -19,10 +19,11 @@ use crate::backend::{BackendView, Bucket, Contents};
 use crate::checksum::Sha256;
 use crate::cluster::{MemberIdentity, decode_alarm_key};
 use crate::error::Fatal;
-use crate::mvcc::{FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY};
+use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY, staged_after};
 use crate::raft::storage::snapshot::load_applied_from_view;
 use crate::raft::storage::snapshot::read_first_term;
 use crate::recovery::stored_marks;
+use crate::standby;
 use crate::timeline::time_records;
 
 /// The bytes of entries to export in one step; a single entry may exceed this.
@@ -41,6 +42,8 @@ pub struct Export {
     remaining_bytes: u64,
     /// Whether the last byte was returned.
     is_complete: bool,
+    /// The first key of the key bucket that is staged, and so is not exported.
+    first_staged: Option<Bytes>,
 }
 
 /// The result of a step of [`Export`].
@@ -73,7 +76,10 @@ impl Export {
     /// Starts an export of `view`. Blocks briefly.
     pub fn new(view: BackendView) -> Result<Export, Fatal> {
         let tables = tables(&view)?;
+        let first_staged =
+            staged_after(&view)?.map(|it| Revision::put(it + 1, 0).stored_key().into());
         Ok(Export {
+            first_staged,
             view,
             tables,
             table: 0,
@@ -130,6 +136,9 @@ impl Export {
         if self.resume_key.is_empty() {
             self.writer.begin_bucket(name.as_bytes()).map_err(encoding_error)?;
         }
+        let is_keys = matches!(content, BucketContent::Stored(Bucket::Key));
+        let first_staged = self.first_staged.as_deref().filter(|_| is_keys);
+        let is_visible = |key: &[u8]| first_staged.is_none_or(|staged| key < staged);
         let mut fed = 0;
         match content {
             BucketContent::Converted(entries) => {
@@ -139,7 +148,8 @@ impl Export {
                 }
             }
             BucketContent::Stored(bucket) if self.layout.is_none() => {
-                let page = self.view.scan_stored(*bucket, &self.resume_key, STEP_BYTES)?;
+                let mut page = self.view.scan_stored(*bucket, &self.resume_key, STEP_BYTES)?;
+                page.retain(|(key, _)| is_visible(key));
                 for (key, value) in &page {
                     self.writer.measure(key, value.length()).map_err(encoding_error)?;
                     fed += key.len() + value.length();
@@ -152,10 +162,13 @@ impl Export {
             BucketContent::Stored(bucket) => {
                 let mut put = |key: &[u8], value: &[u8]| {
                     fed += key.len() + value.len();
-                    self.writer.put(key, value).map_err(encoding_error)
+                    match is_visible(key) {
+                        true => self.writer.put(key, value).map_err(encoding_error),
+                        false => Ok(()),
+                    }
                 };
                 let next = self.view.visit_page(*bucket, &self.resume_key, STEP_BYTES, &mut put)?;
-                if let Some(next) = next {
+                if let Some(next) = next.filter(|next| is_visible(next)) {
                     self.resume_key = next;
                     return Ok(fed);
                 }
@@ -266,9 +279,9 @@ fn removed_member_entries(view: &BackendView) -> Result<Entries, Fatal> {
 fn meta_entries(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
     let times = time_records(view)?.into_iter();
     let mut meta: Entries = times.map(|(key, value)| (key.into(), value.into())).collect();
-    for name in [FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY] {
-        if let Some(revision) = view.get(Bucket::Meta, name)? {
-            meta.push((name.to_vec(), revision.to_vec()));
+    for name in [FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY, standby::RECORD_KEY] {
+        if let Some(record) = view.get(Bucket::Meta, name)? {
+            meta.push((name.to_vec(), record.to_vec()));
         }
     }
     if let Some(own) = MemberIdentity::read(view)? {

@@ -31,6 +31,7 @@ use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY};
 use crate::platform::Disk;
 use crate::raft::storage::snapshot::first_term_record;
 use crate::recovery::{MAX_REVISION, RecoveryMark, RevisionChoice};
+use crate::standby;
 use crate::timeline::TIMES_PREFIX;
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
@@ -115,6 +116,8 @@ pub struct Import {
     unknown_buckets: BTreeMap<String, u64>,
     /// The cluster that saved the snapshot; 0 for etcd.
     source_cluster_id: u64,
+    /// The record of the standby that saved the snapshot.
+    standby_record: Option<Bytes>,
 }
 
 impl Import {
@@ -144,6 +147,7 @@ impl Import {
             checksum: 0,
             unknown_buckets: BTreeMap::new(),
             source_cluster_id: 0,
+            standby_record: None,
         }
     }
 
@@ -179,6 +183,11 @@ impl Import {
             Some(Bucket::Meta) if key == SOURCE_CLUSTER_ID => {
                 self.add_to_checksum(&key, &value);
                 self.source_cluster_id = value[..].try_into().map_or(0, u64::from_be_bytes);
+                return Ok(());
+            }
+            Some(Bucket::Meta) if key == standby::RECORD_KEY => {
+                pb::StandbyRecord::decode(value.clone()).map_err(|it| failed(it.to_string()))?;
+                self.standby_record = Some(value);
                 return Ok(());
             }
             Some(Bucket::Meta) if key.starts_with(TIMES_PREFIX) => {}
@@ -235,6 +244,10 @@ impl Import {
             cluster.predecessor.unwrap_or(new);
         let (name, record) = first_term_record(term.max(self.term));
         self.restorer.put(Bucket::Meta, name, record)?;
+        // An etcd that was restored from a standby's snapshot keeps the record, but is no standby.
+        if let Some(record) = self.standby_record.take().filter(|_| cluster.predecessor.is_none()) {
+            self.restorer.put(Bucket::Meta, standby::RECORD_KEY, record)?;
+        }
         let own = MemberIdentity { member_id: cluster.own_id, cluster_id };
         let (name, record) = own.to_record();
         self.restorer.put(Bucket::Meta, name, record)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::import::with_choice;
 use crate::api::coraclepb::Command;
 use crate::api::coraclepb::command::Request;
+use crate::api::coraclepb::standby_command::Step;
 use crate::apply::ReplicatedState;
 use crate::backend::{Backend, BackendOptions, Bucket, Contents};
 use crate::cluster::{MemberIdentity, Members, restored_cluster_id};
@@ -15,6 +16,7 @@ use crate::platform::Disk;
 use crate::quota::Quota;
 use crate::raft::storage::snapshot::{first_term_record, load_first_term};
 use crate::recovery::{RecoveryMark, RevisionRaise};
+use crate::standby::assembler::revision_of;
 use crate::watch::WatchOptions;
 
 /// The number of applied but unflushed bytes that triggers a flush.
@@ -67,6 +69,15 @@ impl BackupReplay {
         if is_full { self.state.backend.flush() } else { Ok(()) }
     }
 
+    /// Removes the revisions after `revision` from a standby's `command`, which holds many.
+    pub fn truncate(command: &mut Command, revision: i64) {
+        if let Some(Request::Standby(standby)) = &mut command.request
+            && let Some(Step::Replicate(revisions)) = &mut standby.step
+        {
+            revisions.events.retain(|event| revision_of(event) <= revision);
+        }
+    }
+
     /// A checksum of the leases, users and roles, which the hash of the keys does not cover.
     pub fn hash_of_leases_and_users(&self) -> Result<u32, Fatal> {
         let mut hash = 0;
@@ -82,6 +93,7 @@ impl BackupReplay {
     /// Completes the recovery that `mark` describes, as the first leader would. This is for a file
     /// that etcd will restore, because etcd knows no marks.
     pub fn raise_revision(&mut self, mark: RecoveryMark, unix_millis: u64) -> Result<(), Fatal> {
+        self.state.leave_standby_role()?;
         let store = &self.state.store;
         if let Some(raise) =
             RevisionRaise::for_marks(&[mark], store.current_revision(), unix_millis)

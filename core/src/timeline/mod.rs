@@ -69,6 +69,14 @@ impl TimelineState {
             mark: mark.and_then(|mark| BackupMark::decode(mark).ok()),
         })
     }
+
+    /// Records `revision` for a command with this `timestamp`. Returns the highest time so far.
+    fn record_time(&mut self, backend: &Backend, revision: i64, timestamp: u64) -> u64 {
+        let former = self.position.map_or(0, |it| it.unix_millis).max(self.times.latest_time());
+        let unix_millis = former.max(timestamp);
+        self.times.advance(backend, revision, (timestamp != 0).then_some(unix_millis));
+        unix_millis
+    }
 }
 
 impl Timeline {
@@ -85,11 +93,23 @@ impl Timeline {
     /// Records that `command`, the entry at `index`, was applied or rejected.
     pub(crate) fn advance(&self, index: u64, command: &Command) {
         let (mut state, revision) = (self.state.lock(), self.store.current_revision());
-        let former = state.position.map_or(0, |it| it.unix_millis).max(state.times.latest_time());
-        let unix_millis = former.max(command.unix_millis);
-        let time = (command.unix_millis != 0).then_some(unix_millis);
-        state.times.advance(&self.backend, revision, time);
+        let unix_millis = state.record_time(&self.backend, revision, command.unix_millis);
         state.position = Some(Position { index, command: command.id, revision, unix_millis });
+    }
+
+    /// Records the current revision's time, within a command that creates several revisions.
+    pub(crate) fn record_revision(&self, unix_millis: u64) {
+        self.state.lock().record_time(&self.backend, self.store.current_revision(), unix_millis);
+    }
+
+    /// Deletes all timestamps, after the store was cleared.
+    pub(crate) fn clear(&self) -> Result<(), Fatal> {
+        for (key, _) in time_records(&*self.backend)? {
+            self.backend.delete(Bucket::Meta, key);
+        }
+        let times = RevisionTimes::load(&self.backend, self.store.current_revision())?;
+        self.state.lock().times = times;
+        Ok(())
     }
 
     /// Records that the entry at `index`, which [`may_hold_secret`], was rejected. Call this before
@@ -145,5 +165,25 @@ impl Timeline {
     pub fn revision_at(&self, unix_millis: u64) -> ApplyResult<i64> {
         let compacted = self.store.compact_revision();
         self.state.lock().times.revision_at(&self.backend, unix_millis, compacted)
+    }
+}
+
+impl BackupMark {
+    /// The cluster's latest backup generation, even if it has ended; 0 if it is unknown.
+    pub fn last_generation(self) -> u64 {
+        if self.is_ended { self.ended_generation } else { self.generation }
+    }
+
+    /// Returns the backup mark that ends this mark's generation. The new mark names a `random`
+    /// generation, so that a claim that was based on an earlier mark fails.
+    pub fn end_generation(self, random: u64) -> BackupMark {
+        BackupMark {
+            sequence: self.sequence + 1,
+            generation: random,
+            is_ended: true,
+            keys: self.keys,
+            ended_generation: self.last_generation(),
+            ..BackupMark::default()
+        }
     }
 }

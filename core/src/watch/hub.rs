@@ -227,6 +227,13 @@ impl Hub {
         wake_all(streams);
     }
 
+    /// Like [`Hub::reset`], for another history, whose `revision` may be lower. The open streams
+    /// must not be polled again.
+    pub(crate) fn restart(&self, revision: i64) {
+        self.state.lock().published = revision;
+        self.reset(revision);
+    }
+
     /// Wakes every stream's task, so that it polls its stream again.
     pub fn wake_streams(&self) {
         let streams: Vec<_> = self.state.lock().streams.values().cloned().collect();

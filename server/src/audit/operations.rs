@@ -224,8 +224,9 @@ impl Operations {
             Request::RevisionRaise(it) => {
                 self.add("revision_raise", |op| op.number("revision", it.revision))
             }
-            // Internal bookkeeping is not listed. A downgrade is logged as a call.
+            // Internal bookkeeping is not listed. A downgrade and a promotion are logged as calls.
             Request::LeaseCheckpoint(_)
+            | Request::Standby(_)
             | Request::MemberPublish(_)
             | Request::ProtocolSet(_)
             | Request::ClusterVersionSet(_)

@@ -73,7 +73,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     values.warn(texts);
     lints::check(&values)?;
     values.warn(lints::warnings(&values));
-    let root_password = super::RootPassword::from_flags(&values)?;
+    let root_password = super::PasswordFile::from_flag(&values, "root-password-file")?;
     let password_warning =
         root_password.as_ref().and_then(|it| lints::suspicious_password(&it.at_start));
     values.warn(password_warning.map(|warning| format!("--root-password-file {warning}")));
@@ -93,6 +93,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
         has_initial_cluster: !values.get("initial-cluster").is_empty(),
         join: join::read(&values, &node)?,
         root_password,
+        standby: super::standby::read(&values)?,
         former_peers_wait: values.duration("former-peers-wait"),
         data_dir: directories.data,
         limits_file: values.non_empty("limits-file").map(Into::into),

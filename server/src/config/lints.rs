@@ -129,6 +129,7 @@ fn no_effect_reason(values: &FlagValues, flag: &Flag) -> Option<&'static str> {
             Some("without --backup-to: this member makes no backup")
         }
         _ if name.starts_with("join-") && lacks("join") => Some("without --join"),
+        _ if name.starts_with("standby-") && lacks("standby-of") => Some("without --standby-of"),
         "backup-identity" if !values.boolean("start-from-backup") => {
             Some("without --start-from-backup; --backup-encrypt-to enables encryption")
         }

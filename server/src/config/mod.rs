@@ -23,16 +23,17 @@ mod log;
 mod memory;
 mod misspelling;
 mod outline;
+mod password_file;
 #[doc(hidden)]
 pub mod private_tmp;
 mod protection_table;
 #[cfg(test)]
 mod protection_tests;
 mod protections;
-mod root_password;
 mod row;
 pub mod settings;
 mod sources;
+mod standby;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -45,8 +46,9 @@ use coracle_net::tls::TlsPolicy;
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
 pub use self::join::JoinConfig;
 pub use self::outline::outline;
-pub use self::root_password::RootPassword;
+pub use self::password_file::PasswordFile;
 pub use self::settings::{Config, TracingConfig, Warning};
+pub use self::standby::StandbyConfig;
 pub(crate) use self::tls_rules::plain_endpoint;
 
 /// The environment variable with which `coracle demo` and `coracle test` start their members.

@@ -25,6 +25,7 @@ pub(super) const PROTECTIONS: &[Protection] = &[
     required("root-password-file", "enable no authentication"),
     required("backup-to", "make no backup"),
     required("backup-encrypt-to", "not encrypt its backup"),
+    required("standby-of", "accept writes as a separate cluster"),
     required("audit-log", "write no audit log"),
     required("limits-file", "apply no limits"),
     backup("backup-compress", "not compress its backup"),
@@ -58,6 +59,7 @@ pub(super) const PROTECTIONS: &[Protection] = &[
     // Not `auth-token`: Bitnami's chart sets that variable even beside a configuration file.
     optional("auth-token-ttl", "keep tokens valid for longer"),
     optional("join-cacert", "not verify its cluster with that CA"),
+    optional("standby-trusted-ca-file", "not verify its primary with that CA"),
     optional("discovery-cacert", "not verify the discovery service with that CA"),
     optional("discovery-insecure-transport", "reach the discovery service without TLS")
         .or("discovery-cacert"),

@@ -57,6 +57,7 @@ pub(super) enum HelpSection {
     Tracing,
     Features,
     Backup,
+    Standby,
     Unsafe,
     Hidden,
 }
@@ -85,6 +86,7 @@ pub(super) const SECTIONS: &[(HelpSection, &str)] = &[
     (HelpSection::Tracing, "Distributed tracing"),
     (HelpSection::Features, "Features"),
     (HelpSection::Backup, "Backup and restore"),
+    (HelpSection::Standby, "Standby cluster"),
     (HelpSection::Unsafe, "Unsafe feature"),
 ];
 

@@ -25,7 +25,8 @@ pub struct Config {
     /// contact it (`--former-peers-wait`).
     pub former_peers_wait: Duration,
     pub join: Option<JoinConfig>,
-    pub root_password: Option<super::RootPassword>,
+    pub root_password: Option<super::PasswordFile>,
+    pub standby: Option<super::StandbyConfig>,
     pub data_dir: PathBuf,
     /// The WAL directory, if `--wal-dir` sets one.
     pub wal_dir: Option<PathBuf>,

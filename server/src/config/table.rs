@@ -8,8 +8,8 @@ use super::row::FlagKind::{
     Bool, Duration as Time, Gates, Ignored, List, Number, OneOf, Signed, Text, Unsigned32, Urls,
 };
 use super::row::HelpSection::{
-    Auth, Backup, Clustering, Features, Hidden, Logging, Member, Monitoring, Security, Tracing,
-    Unsafe,
+    Auth, Backup, Clustering, Features, Hidden, Logging, Member, Monitoring, Security, Standby,
+    Tracing, Unsafe,
 };
 use super::row::{Flag, HelpSection};
 
@@ -259,6 +259,19 @@ pub(super) const FLAGS: &[Flag] = &[
         "Interval between downgrade status checks."),
     etcd_flag(Features, "wait-cluster-ready-timeout", Time, "5s",
         "How long clients wait at startup while the cluster has no quorum."),
+    coracle_flag(Standby, "standby-of", List, "",
+        "Follow the etcd or Coracle cluster with these client URLs as its standby (not in etcd)."),
+    coracle_flag(Standby, "standby-user", Text, "root",
+        "The user with which the standby logs in to its primary; it needs the role root (not in \
+         etcd)."),
+    coracle_flag(Standby, "standby-password-file", Text, "",
+        "File with the password of --standby-user (not in etcd)."),
+    coracle_flag(Standby, "standby-cert-file", Text, "",
+        "Client certificate that the standby presents to its primary (not in etcd)."),
+    coracle_flag(Standby, "standby-key-file", Text, "",
+        "Private key of --standby-cert-file (not in etcd)."),
+    coracle_flag(Standby, "standby-trusted-ca-file", Text, "",
+        "CA that verifies the primary's certificates, instead of the system's (not in etcd)."),
     coracle_flag(Backup, "backup-to", Text, "",
         "Back up continuously to this directory or s3://BUCKET/PREFIX (not in etcd)."),
     coracle_flag(Backup, "backup-encrypt-to", List, "",

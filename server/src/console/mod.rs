@@ -261,5 +261,6 @@ fn caller(call: &RouteCall, auditor: Option<Arc<dyn Auditor>>) -> Caller {
         common_name,
         auditor,
         login: None,
+        passes_fence: false,
     })
 }

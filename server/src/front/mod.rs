@@ -59,7 +59,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::body::{HttpReply, RequestBody};
 use self::call::{Call, Status};
 use self::connection_slots::{AdmittedConnection, GatedListener};
-pub(crate) use self::credentials::credentials;
+pub(crate) use self::credentials::{credentials, is_from_standby};
 pub(crate) use self::http2::unknown_method;
 use crate::callers::{Callers, ClientConnection};
 use crate::config::settings::KeepaliveConfig;

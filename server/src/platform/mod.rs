@@ -1,6 +1,7 @@
 //! The native platform: files, threads, TCP between members, tokio, the system's clocks.
 
 pub(crate) mod memory;
+pub(crate) mod primary;
 mod transport;
 mod worker;
 

@@ -22,7 +22,7 @@ use coracle_ctl::args::ParsedArgs;
 use coracle_ctl::client::RpcError;
 use coracle_gateway::metrics::RpcCounters;
 use coracle_native::logging::{self, LogConfig, LogOutput};
-use coracle_tools::client::{Metadata, ResponseStream, Upstream};
+use coracle_tools::client::{Metadata, PROXY_STREAM_WINDOW, ResponseStream, Upstream};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message;
@@ -70,7 +70,7 @@ pub fn run(flags: ParsedArgs) -> Result<()> {
 async fn serve(flags: ParsedArgs) -> Result<()> {
     let connection = flags::connection_config(&flags).await?;
     let endpoints = connection.endpoints.clone();
-    let upstream = Upstream::new(connection)?;
+    let upstream = Upstream::new(connection, PROXY_STREAM_WINDOW)?;
     let listeners = flags::listen(&flags)?;
     let proxy = Arc::new(Proxy {
         upstream,

@@ -37,7 +37,7 @@ use crate::callers::{CallerSession, Permit, RequestClass};
 use crate::front::call::{Call, Status, StreamAbort};
 use crate::front::slow_log::SlowLog;
 use crate::front::traces::CallTracer;
-use crate::front::{credentials, unknown_method};
+use crate::front::{credentials, is_from_standby, unknown_method};
 use crate::supervised::intercept::Interceptor;
 pub(crate) use watch::WatchSendMetrics;
 
@@ -153,6 +153,10 @@ pub(crate) const CORACLE_METHODS: &[Method] = &[
         { effect: Read, audit: Read, cost: Other }),
     method!("coraclepb.History" "EndBackup" unary end_backup
         { effect: Write, audit: Action, cost: Other }),
+    method!("coraclepb.Standby" "Status" unary standby_status
+        { effect: Read, audit: Read, cost: Monitoring, learners: true, retry: true }),
+    method!("coraclepb.Standby" "Control" unary standby_control
+        { effect: Write, audit: Action, cost: Other, blocks: true }),
 ];
 
 /// All methods by path, with their counters.
@@ -247,7 +251,7 @@ impl Router {
         // Reject a new call that requires a leader immediately; open streams are closed only after
         // a longer time without a leader. The cached status may be stale, so check the node if it
         // shows no leader.
-        let has_leader = || node_status.has_leader || self.member.has_leader();
+        let has_leader = || node_status.has_leader || self.member.can_commit();
         let requires_leader = call.metadata("hasleader") == Some("true");
         if requires_leader && !has_leader() {
             return Err((call, Error::NoLeader.into()));
@@ -293,7 +297,11 @@ impl CallContext {
     fn caller(&self, call: &Call) -> Caller {
         match self.member.authenticator().auth_enabled() {
             true => credentials(call),
-            false => Caller::Client(Credentials { auditor: call.auditor(), ..<_>::default() }),
+            false => Caller::Client(Credentials {
+                auditor: call.auditor(),
+                passes_fence: is_from_standby(call),
+                ..<_>::default()
+            }),
         }
     }
 
@@ -368,7 +376,7 @@ pub(crate) async fn poll_node_status(
     let mut loss = LeaderLossDetector::default();
     loop {
         ticks.tick().await;
-        let has_leader = member.has_leader();
+        let has_leader = member.can_commit();
         let (leader_lost, is_learner) = (loss.check(has_leader), member.reporter().is_learner());
         let current = CachedNodeStatus { has_leader, leader_lost, is_learner };
         node_status.send_if_modified(|former| std::mem::replace(former, current) != current);

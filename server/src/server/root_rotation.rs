@@ -20,7 +20,7 @@ use coracle_native::directory::Directory;
 use tokio::task::spawn_blocking;
 
 use super::wait_status::{WaitReporter, WaitStatus};
-use crate::config::RootPassword;
+use crate::config::PasswordFile;
 
 /// In the `member` directory: the format's number, and a digest of the remembered hash.
 const MATCH_FILE: &str = "root-password";
@@ -30,7 +30,7 @@ const TRACK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct RootRotation {
     member: Arc<Node>,
     hasher: Arc<dyn PasswordHasher>,
-    file: RootPassword,
+    file: PasswordFile,
     directory: Arc<Directory>,
 }
 
@@ -42,7 +42,7 @@ struct Comparison {
 }
 
 impl RootRotation {
-    pub(super) fn new(member: Arc<Node>, file: RootPassword, directory: Arc<Directory>) -> Self {
+    pub(super) fn new(member: Arc<Node>, file: PasswordFile, directory: Arc<Directory>) -> Self {
         let hasher = member.platform().password_hasher().expect("the server hashes passwords");
         RootRotation { member, hasher, file, directory }
     }

@@ -46,6 +46,7 @@ mod revision;
 mod role;
 mod session;
 mod snapshot;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -116,6 +117,7 @@ const SUBCOMMANDS: &[Command] = &[
     revision::COMMAND,
     role::COMMAND,
     snapshot::COMMAND,
+    standby::COMMAND,
     txn::COMMAND,
     #[cfg(feature = "native")]
     undo::COMMAND,

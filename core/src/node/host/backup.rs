@@ -14,6 +14,7 @@ use crate::api::identity::Identity;
 use crate::apply::ReplicatedState;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
+use crate::mvcc::staged_after;
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
@@ -136,7 +137,10 @@ impl BackupSource {
         let begin = move || {
             backend.flush()?;
             let view = backend.client_view();
-            Ok((view_position(&view)?, Export::new(view)?))
+            // An export omits staged changes, without which the later commands cannot be replayed.
+            let position =
+                view_position(&view)?.filter(|_| matches!(staged_after(&view), Ok(None)));
+            Ok((position, Export::new(view)?))
         };
         let (position, export) =
             self.failure_policy.or_stop(run_on_worker(&self.shared.worker, begin).await)?;
@@ -155,26 +159,6 @@ impl BackupSource {
         let mark = self.backup_mark().filter(|_| self.config.backup_log_bytes > 0)?;
         let free = self.platform.disk().free_bytes(crate::raft::storage::log::LOG_END_FILE);
         Some((mark.keep_from, self.config.backup_log_bytes.min(free.unwrap_or(u64::MAX) / 2)))
-    }
-}
-
-impl BackupMark {
-    /// The cluster's latest backup generation, even if it has ended; 0 if it is unknown.
-    pub fn last_generation(self) -> u64 {
-        if self.is_ended { self.ended_generation } else { self.generation }
-    }
-
-    /// Returns the backup mark that ends this mark's generation. The new mark names a `random`
-    /// generation, so that a claim that was based on an earlier mark fails.
-    pub fn end_generation(self, random: u64) -> BackupMark {
-        BackupMark {
-            sequence: self.sequence + 1,
-            generation: random,
-            is_ended: true,
-            keys: self.keys,
-            ended_generation: self.last_generation(),
-            ..BackupMark::default()
-        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::node::peers::cluster_clock::ClusterClock;
 use crate::node::peers::contacts::PeerContacts;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::request_path::router::Router;
 use crate::platform::{Clock, Platform, TransportError, yield_now};
 use crate::raft::LogStore;
 use crate::trace::Change;
@@ -36,7 +36,7 @@ pub struct Inspector {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
     contacts: Arc<PeerContacts>,
-    read_index: Arc<ReadIndexBatcher>,
+    router: Arc<Router>,
     authenticator: Arc<Authenticator>,
     platform: Arc<dyn Platform>,
     pub(in crate::node) clock: Clock,
@@ -46,12 +46,16 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        router: &Arc<Router>,
+    ) -> Arc<Self> {
         Arc::new(Inspector {
             peers: path.peers.clone(),
             cluster_clock: path.cluster_clock.clone(),
             contacts: path.contacts.clone(),
-            read_index: path.read_index.clone(),
+            router: router.clone(),
             authenticator: path.authenticator.clone(),
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
@@ -204,7 +208,7 @@ impl Inspector {
     pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
         self.authenticator.require_user(by).await?;
         if !request.serializable {
-            self.read_index.linearize().await?;
+            self.router.linearize(0).await?;
         }
         let Some(at) = request.unix_millis else {
             let newest = self

@@ -18,6 +18,7 @@ use crate::node::peers::leader_reachability::LeaderLink;
 use crate::node::request_path::RequestPath;
 use crate::platform::Clock;
 use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineContext};
+use crate::standby::StandbyState;
 use crate::watch::Hub;
 
 /// Passes the leader's AppendEntries messages to Raft, and records the leader status that they
@@ -26,6 +27,7 @@ pub(in crate::node) struct AppendReceiver {
     commit_monitor: Arc<CommitMonitor>,
     clock: Clock,
     hub: Arc<Hub>,
+    standby: Arc<StandbyState>,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
     shared: Arc<StateMachineContext>,
@@ -44,6 +46,7 @@ impl AppendReceiver {
             commit_monitor: commit_monitor.clone(),
             clock: handles.clock.clone(),
             hub: handles.state.hub.clone(),
+            standby: handles.state.standby.clone(),
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             shared: handles.shared.clone(),
@@ -115,7 +118,8 @@ impl AppendReceiver {
         }
         Ok(pb::AppendEntriesResponse {
             cannot_call_leader: self.leader_link.cannot_reach(from),
-            has_watchers: self.hub.stats().watchers > 0,
+            // On a standby, requests wait for entries that this member has not proposed.
+            has_watchers: self.hub.stats().watchers > 0 || self.standby.stored_role().is_standby(),
             ..response?
         })
     }

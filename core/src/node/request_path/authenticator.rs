@@ -53,7 +53,7 @@ impl Authenticator {
     /// expired, and for every client while this member serves no keys.
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
         if matches!(by, Caller::Client(_)) {
-            self.gate.admit().await?;
+            self.gate.admit(by.passes_fence()).await?;
         }
         self.identify_for_status(by).await
     }
@@ -165,6 +165,11 @@ impl Authenticator {
         let who = self.identify_for_status(by).await?;
         self.auth.check_user(&who)?;
         Ok(who)
+    }
+
+    /// Like [`Self::require_user_for_status`], for callers with the role root.
+    pub(in crate::node) async fn require_admin_for_status(&self, by: &Caller) -> Result<(), Error> {
+        self.auth.check_admin(&self.identify_for_status(by).await?)
     }
 
     /// The caller's user name, if this member can determine it without waiting.

@@ -6,7 +6,9 @@ pub(super) mod header;
 pub(super) mod member_change;
 pub(super) mod primary_lessor;
 pub(super) mod propose;
+pub(super) mod read_batches;
 pub(super) mod read_index;
+pub(super) mod router;
 
 use std::sync::Arc;
 

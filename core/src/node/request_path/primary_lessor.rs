@@ -8,12 +8,14 @@ use crate::limits;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime};
+use crate::standby::StandbyState;
 use crate::trace::{Event, Note, Trace};
 
 /// The leader's lease clock and grant throttle. Has no effect on a follower, whose lessor has no
 /// clock.
 pub(in crate::node) struct PrimaryLessor {
     lessor: Arc<Lessor>,
+    standby: Arc<StandbyState>,
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
@@ -25,6 +27,7 @@ impl PrimaryLessor {
     pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
         Arc::new(PrimaryLessor {
             lessor: handles.state.lessor.clone(),
+            standby: handles.state.standby.clone(),
             config: handles.config.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
@@ -36,6 +39,10 @@ impl PrimaryLessor {
     /// Resets every lease to its full TTL, because the former leader's clock is unknown (LEASE-08).
     /// An entry of `term` must have been applied. Further calls for the same term do nothing.
     pub(in crate::node) fn start_lease_clock(&self, term: u64) {
+        // A standby expires nothing. Its leases start when it is promoted.
+        if self.standby.role().is_standby() {
+            return;
+        }
         if self.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
             self.trace_leases();
         }

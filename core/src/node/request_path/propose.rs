@@ -12,6 +12,7 @@ use prost::Message;
 use super::forwarder::Forwarder;
 use super::member_change::{MemberChange, MemberChanges};
 use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::standby_command::Step;
 use crate::api::coraclepb::{Command, ComparisonMark};
 use crate::api::identity::Identity;
 use crate::api::reply::{Outcome, Reply};
@@ -31,6 +32,7 @@ use crate::node::peers::cluster_clock::ClusterClock;
 use crate::platform::Runtime;
 use crate::raft::{ProposeError, RaftGroup, StateMachineContext, WaitFor};
 use crate::recovery::Recoveries;
+use crate::standby::{StandbyState, changes_replicated_data, read_only_error};
 use crate::trace::{Event, Note, Trace};
 
 /// The result of one attempt to propose a command.
@@ -56,6 +58,7 @@ pub(in crate::node) struct Proposer {
     stop: Arc<StopSignal>,
     divergence: Arc<DivergenceDetector>,
     recoveries: Arc<Recoveries>,
+    standby: Arc<StandbyState>,
     former_cluster: Arc<FormerCluster>,
     trace: Trace,
     /// Audits the cluster's internal commands.
@@ -87,6 +90,7 @@ impl Proposer {
             stop: handles.stop.clone(),
             divergence: handles.divergence.clone(),
             recoveries: handles.state.recoveries.clone(),
+            standby: handles.state.standby.clone(),
             former_cluster: handles.former_cluster.clone(),
             trace: handles.trace.clone(),
             auditor: handles.platform.auditor(),
@@ -183,6 +187,13 @@ impl Proposer {
         self.propose_encoded_as_leader(term, self.encode_internal(request)?, WaitFor::Commit).await
     }
 
+    /// Like `propose_as_leader`, for a step of a standby, whose size only the primary limits.
+    pub(in crate::node) async fn propose_step(&self, term: u64, step: Step) -> Outcome {
+        let id = self.shared.command_ids.next();
+        let encoded = self.encode(id, &Identity::Internal, step.into(), usize::MAX)?;
+        self.propose_in_term(term, encoded, WaitFor::Apply).await
+    }
+
     /// Encodes an internal command of the leader. These have a higher backlog limit, so that
     /// clients cannot starve them.
     fn encode_internal(&self, request: CommandRequest) -> Result<Bytes, Error> {
@@ -206,6 +217,14 @@ impl Proposer {
     ) -> Outcome {
         let auditor = self.auditor.as_deref();
         let audit = auditor.map(|it| PendingAudit::new(it, &Identity::Internal, &encoded));
+        let outcome = self.propose_in_term(term, encoded, awaited).await;
+        if let Some(audit) = audit {
+            audit.finish(&outcome, outcome == Err(Error::NotLeader));
+        }
+        outcome
+    }
+
+    async fn propose_in_term(&self, term: u64, encoded: Bytes, awaited: WaitFor) -> Outcome {
         let proposed = async {
             // Like a client's write, the command waits until a change of the voters is complete.
             while !self.member_changes.is_writable() {
@@ -226,11 +245,7 @@ impl Proposer {
                 Err(ProposeError::Stopped) => Err(Error::Stopped),
             }
         };
-        let outcome = self.await_outcome(proposed).await;
-        if let Some(audit) = audit {
-            audit.finish(&outcome, outcome == Err(Error::NotLeader));
-        }
-        outcome
+        self.await_outcome(proposed).await
     }
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
@@ -246,6 +261,10 @@ impl Proposer {
         // divergence.
         if self.divergence.has_stopped_serving() {
             return Err(divergence::divergence_error());
+        }
+        // `apply` checks this too, but not for a cluster that is yet to become a standby.
+        if self.standby.role().is_standby() && changes_replicated_data(&request) {
+            return Err(read_only_error());
         }
         let command = Command {
             id,

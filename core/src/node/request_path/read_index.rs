@@ -2,20 +2,18 @@
 //! batched and share one leadership confirmation, and several confirmations may be in flight. A
 //! cluster's only voter needs no confirmation. KV-07.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::read_batches::ReadBatches;
 use crate::api::coraclepb::ReadIndex;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
-use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::DivergenceDetector;
@@ -25,10 +23,9 @@ use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
-use crate::notify::Notify;
 use crate::platform::{Clock, Runtime};
 use crate::raft::hedge::hedged_request;
-use crate::raft::{LeadershipEvidence, ProposeError, RaftGroup, StateMachineContext, send_spacing};
+use crate::raft::{LeadershipEvidence, ProposeError, RaftGroup, StateMachineContext};
 use crate::sync::Mutex;
 use crate::trace::{Event, Note, Trace};
 
@@ -44,62 +41,6 @@ struct ReadWaiter {
 
 /// The read index: the commit index at the time leadership was confirmed.
 type ReadIndexResult = Result<u64, Error>;
-
-/// The reads that wait for the next ReadIndex batch.
-struct ReadIndexQueue {
-    /// The queued reads; `None` once the node has stopped.
-    waiting: Mutex<Option<Vec<ReadWaiter>>>,
-    /// Notified when a read joins an empty queue.
-    enqueued: Notify,
-    /// When a slow confirmation was last logged.
-    warned_at: Mutex<Duration>,
-}
-
-impl ReadIndexQueue {
-    fn new() -> ReadIndexQueue {
-        ReadIndexQueue {
-            waiting: Mutex::new(Some(Vec::new())),
-            enqueued: Notify::default(),
-            warned_at: Mutex::default(),
-        }
-    }
-
-    /// Adds a read to the next batch. The receiver is cancelled if the node stops.
-    fn push(&self, waits_for_apply: bool) -> oneshot::Receiver<ReadIndexResult> {
-        let (done, receiver) = oneshot::channel();
-        let first = self.waiting.lock().as_mut().is_some_and(|waiting| {
-            waiting.push(ReadWaiter { waits_for_apply, done });
-            waiting.len() == 1
-        });
-        if first {
-            self.enqueued.notify();
-        }
-        receiver
-    }
-
-    fn take(&self) -> Vec<ReadWaiter> {
-        self.waiting.lock().as_mut().map(std::mem::take).unwrap_or_default()
-    }
-
-    /// Whether to log a slow confirmation. Only one of several concurrent confirmations is logged.
-    fn may_warn(&self, started: Duration, now: Duration) -> bool {
-        let mut warned_at = self.warned_at.lock();
-        let is_first = started >= *warned_at;
-        if is_first {
-            *warned_at = now;
-        }
-        is_first
-    }
-}
-
-/// Cancels all waiting reads when the batching task exits because the node has stopped.
-struct CloseOnDrop<'a>(&'a ReadIndexQueue);
-
-impl Drop for CloseOnDrop<'_> {
-    fn drop(&mut self) {
-        *self.0.waiting.lock() = None;
-    }
-}
 
 /// Makes reads linearizable with batched ReadIndex requests.
 pub(in crate::node) struct ReadIndexBatcher {
@@ -118,7 +59,9 @@ pub(in crate::node) struct ReadIndexBatcher {
     former_cluster: Arc<FormerCluster>,
     trace: Trace,
     metrics: Arc<NodeMetrics>,
-    queue: ReadIndexQueue,
+    queue: ReadBatches<ReadWaiter>,
+    /// When a slow confirmation was last logged.
+    warned_at: Mutex<Duration>,
 }
 
 impl ReadIndexBatcher {
@@ -143,7 +86,8 @@ impl ReadIndexBatcher {
             former_cluster: handles.former_cluster.clone(),
             trace: handles.trace.clone(),
             metrics: handles.metrics.clone(),
-            queue: ReadIndexQueue::new(),
+            queue: ReadBatches::new(),
+            warned_at: Mutex::default(),
         })
     }
 
@@ -170,7 +114,8 @@ impl ReadIndexBatcher {
     }
 
     async fn await_read_index(&self, applied: bool) -> ReadIndexResult {
-        let confirmed = self.queue.push(applied);
+        let (done, confirmed) = oneshot::channel();
+        self.queue.push(ReadWaiter { waits_for_apply: applied, done });
         match self.runtime.timeout(self.config.request_timeout(), confirmed).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(Error::Stopped),
@@ -180,37 +125,17 @@ impl ReadIndexBatcher {
 
     /// Confirms batches of reads until the node stops.
     pub(in crate::node) async fn confirm_reads(self: Arc<Self>) {
-        let _open = CloseOnDrop(&self.queue);
-        let mut in_flight = FuturesUnordered::new();
-        let mut last_started = Duration::ZERO;
-        loop {
-            let mut arrived = pin!(self.queue.enqueued.notified());
-            while let Either::Left((ended, _)) = select(in_flight.next(), arrived.as_mut()).await {
-                if ended.is_none() {
-                    arrived.await;
-                    break;
-                }
-            }
-            while in_flight.len() >= MAX_PIPELINE_DEPTH {
-                in_flight.next().await;
-            }
-            // Pause so that more reads join the batch. The pause ends early once no confirmation is
-            // in flight.
-            let pause =
-                send_spacing(in_flight.len()).saturating_sub(self.clock.since(last_started));
-            if !pause.is_zero() {
-                let _ = self.runtime.timeout(pause, in_flight.by_ref().count()).await;
-            }
-            let batch = self.queue.take();
-            if !batch.is_empty() {
-                assert!(
-                    in_flight.len() < MAX_PIPELINE_DEPTH,
-                    "confirmations in flight are bounded"
-                );
-                last_started = self.clock.now();
-                in_flight.push(self.confirm_batch(batch));
-            }
+        self.queue.run(self.runtime, &self.clock, |batch| self.confirm_batch(batch)).await;
+    }
+
+    /// Whether to log a slow confirmation. Only one of several concurrent confirmations is logged.
+    fn may_warn(&self, started: Duration, now: Duration) -> bool {
+        let mut warned_at = self.warned_at.lock();
+        let is_first = started >= *warned_at;
+        if is_first {
+            *warned_at = now;
         }
+        is_first
     }
 
     async fn confirm_batch(self: &Arc<Self>, batch: Vec<ReadWaiter>) {
@@ -221,7 +146,7 @@ impl ReadIndexBatcher {
         if self.clock.since(start) > SLOW_READ_INDEX_THRESHOLD {
             self.metrics.read_indexes_slow.add(1);
             let retry_timeout = humanize_duration(SLOW_READ_INDEX_THRESHOLD);
-            if self.queue.may_warn(start, self.clock.now()) {
+            if self.may_warn(start, self.clock.now()) {
                 crate::log!(
                     warn,
                     retry_timeout,

@@ -23,6 +23,7 @@ use crate::node::request_path::authenticator::Authenticator;
 use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::propose::{Proposer, unexpected_reply};
 use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::request_path::router::{PasswordCheck, Router};
 use crate::platform::{PasswordHasher, Platform};
 use crate::protocol;
 
@@ -31,6 +32,7 @@ pub(in crate::node) struct AuthService {
     headers: Arc<HeaderBuilder>,
     read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
+    router: Arc<Router>,
     authenticator: Arc<Authenticator>,
     auth: Arc<AuthStore>,
     members: Arc<Members>,
@@ -40,11 +42,16 @@ pub(in crate::node) struct AuthService {
 }
 
 impl AuthService {
-    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        router: &Arc<Router>,
+    ) -> Arc<Self> {
         Arc::new(AuthService {
             headers: path.headers.clone(),
             read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
+            router: router.clone(),
             authenticator: path.authenticator.clone(),
             auth: handles.state.auth.clone(),
             members: handles.state.members.clone(),
@@ -62,6 +69,17 @@ impl AuthService {
             Reply::AuthChanged => Ok(()),
             other => Err(unexpected_reply(other)),
         }
+    }
+
+    /// On a standby, makes a change at the primary, which hashes passwords itself. Returns false if
+    /// this cluster must make the change.
+    async fn forward(&self, by: &Caller, request: AuthRequest) -> Result<bool, Error> {
+        if !self.router.is_standby() {
+            return Ok(false);
+        }
+        let who = self.authenticator.identify(by).await?;
+        let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
+        Ok(self.router.link()?.write(by, &who, &command).await.transpose()?.is_some())
     }
 
     fn auth_header(&self) -> Option<pb::ResponseHeader> {
@@ -115,7 +133,10 @@ macro_rules! auth_mutations {
                 by: &Caller,
                 request: pb::$request,
             ) -> Result<pb::$response, Error> {
-                self.change_auth(by, AuthRequest::$command(request)).await?;
+                let request = AuthRequest::$command(request);
+                if !self.forward(by, request.clone()).await? {
+                    self.change_auth(by, request).await?;
+                }
                 Ok(pb::$response { header: self.auth_header() })
             }
         )*}
@@ -195,7 +216,10 @@ impl AuthService {
                 Err(Error::AuthFailed) => None,
                 Err(error) => return Err(error.clone()),
             };
-            let matches = passwords.verify(request.password.clone(), hash).await?;
+            let matches = match self.router.check_password(&request).await? {
+                PasswordCheck::Local => passwords.verify(request.password.clone(), hash).await?,
+                PasswordCheck::AcceptedByPrimary => true,
+            };
             let (_, revision) = known?;
             if !matches {
                 return Err(Error::AuthFailed);
@@ -255,6 +279,9 @@ impl AuthService {
         by: &Caller,
         mut request: pb::AuthUserAddRequest,
     ) -> Result<pb::AuthUserAddResponse, Error> {
+        if self.forward(by, AuthRequest::UserAdd(request.clone())).await? {
+            return Ok(pb::AuthUserAddResponse { header: self.auth_header() });
+        }
         let password = std::mem::take(&mut request.password);
         request.hashed_password = match request.options {
             Some(options) if options.no_password => String::new(),
@@ -270,6 +297,9 @@ impl AuthService {
         by: &Caller,
         mut request: pb::AuthUserChangePasswordRequest,
     ) -> Result<pb::AuthUserChangePasswordResponse, Error> {
+        if self.forward(by, AuthRequest::UserChangePassword(request.clone())).await? {
+            return Ok(pb::AuthUserChangePasswordResponse { header: self.auth_header() });
+        }
         let password = std::mem::take(&mut request.password);
         let hashed = std::mem::take(&mut request.hashed_password);
         // As in etcd, a user with an empty password cannot log in.

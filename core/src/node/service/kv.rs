@@ -19,8 +19,8 @@ use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
 use crate::node::request_path::header::HeaderBuilder;
-use crate::node::request_path::propose::{Proposer, unexpected_reply};
-use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::request_path::propose::unexpected_reply;
+use crate::node::request_path::router::Router;
 use crate::node::response::budget::{Reservation, ResponseBudget};
 use crate::node::task::compaction::Compactor;
 use crate::node::task::quota::QuotaGuard;
@@ -32,8 +32,7 @@ use crate::trace::Trace;
 /// The KV service. Its reads are in `range.rs` and `range_stream.rs`.
 pub struct KvService {
     pub(super) headers: Arc<HeaderBuilder>,
-    pub(super) read_index: Arc<ReadIndexBatcher>,
-    proposer: Arc<Proposer>,
+    pub(super) router: Arc<Router>,
     pub(super) authenticator: Arc<Authenticator>,
     admission: Arc<WriteAdmission>,
     quota_guard: Arc<QuotaGuard>,
@@ -55,14 +54,14 @@ impl KvService {
     pub(in crate::node) fn new(
         handles: &Handles,
         path: &RequestPath,
+        router: &Arc<Router>,
         admission: &Arc<WriteAdmission>,
         quota_guard: &Arc<QuotaGuard>,
         compactor: &Arc<Compactor>,
     ) -> Arc<Self> {
         Arc::new(KvService {
             headers: path.headers.clone(),
-            read_index: path.read_index.clone(),
-            proposer: path.proposer.clone(),
+            router: router.clone(),
             authenticator: path.authenticator.clone(),
             admission: admission.clone(),
             quota_guard: quota_guard.clone(),
@@ -88,9 +87,9 @@ impl KvService {
         request: pb::PutRequest,
     ) -> Result<pb::PutResponse, Error> {
         validate::check_put(&request)?;
-        self.quota_guard.check_quota(put_cost(&request)).await?;
+        self.quota_guard.check_quota(by, put_cost(&request)).await?;
         let who = self.authenticator.identify(by).await?;
-        match self.proposer.propose_for(by, &who, CommandRequest::Put(request)).await? {
+        match self.router.write(by, &who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
                 response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok(response)
@@ -119,7 +118,7 @@ impl KvService {
         let (who, request) =
             (self.authenticator.identify(by).await?, CommandRequest::DeleteRange(request));
         let reservation = self.admission.admit(&who, &request).await?;
-        match self.proposer.propose_for(by, &who, request).await? {
+        match self.router.write(by, &who, request).await? {
             Reply::DeleteRange(mut response) => {
                 response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok((response, reservation))
@@ -167,11 +166,11 @@ impl KvService {
         // A transaction without puts may free space, so it is exempt from the quota check (MNT-02).
         let cost = txn_cost(&request);
         if cost > 0 {
-            self.quota_guard.check_quota(cost).await?;
+            self.quota_guard.check_quota(by, cost).await?;
         }
         let (who, request) = (self.authenticator.identify(by).await?, CommandRequest::Txn(request));
         let reservation = self.admission.admit(&who, &request).await?;
-        match self.proposer.propose_with_limit(max_bytes, by, &who, request).await? {
+        match self.router.write_with_limit(max_bytes, by, &who, request).await? {
             Reply::Txn(mut response) => {
                 response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok((response, reservation))
@@ -183,7 +182,7 @@ impl KvService {
     /// Proposes a cleanup transaction on behalf of the caller `by`, with internal permissions.
     /// `request` must contain no reads.
     pub(super) async fn propose_cleanup(&self, by: &Caller, request: pb::TxnRequest) -> Outcome {
-        self.proposer.propose_for(by, &Identity::Internal, CommandRequest::Txn(request)).await
+        self.router.write(by, &Identity::Internal, CommandRequest::Txn(request)).await
     }
 
     /// KV.Compact. CMP-01 to CMP-03. With `physical`, returns when this member has freed the space.
@@ -195,7 +194,7 @@ impl KvService {
         let physical = request.physical;
         let who = self.authenticator.identify(by).await?;
         let mut response =
-            match self.proposer.propose_for(by, &who, CommandRequest::Compaction(request)).await? {
+            match self.router.write(by, &who, CommandRequest::Compaction(request)).await? {
                 Reply::Compaction(response) => response,
                 other => return Err(unexpected_reply(other)),
             };

@@ -37,6 +37,7 @@ use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::primary_lessor::PrimaryLessor;
 use crate::node::request_path::propose::{PendingGuard, Proposer, unexpected_reply};
 use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::request_path::router::{LeaseCall, Router};
 use crate::node::task::quota::QuotaGuard;
 use crate::platform::{Clock, Platform, Runtime, TransportError, yield_now};
 use crate::quota::LEASE_COST;
@@ -66,6 +67,7 @@ pub(in crate::node) struct LeaseService {
     read_index: Arc<ReadIndexBatcher>,
     primary_lessor: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
+    pub(super) router: Arc<Router>,
     authenticator: Arc<Authenticator>,
     quota_guard: Arc<QuotaGuard>,
     pub(super) config: Arc<NodeConfig>,
@@ -88,6 +90,7 @@ impl LeaseService {
     pub(in crate::node) fn new(
         handles: &Handles,
         path: &RequestPath,
+        router: &Arc<Router>,
         quota_guard: &Arc<QuotaGuard>,
     ) -> Arc<Self> {
         Arc::new(LeaseService {
@@ -97,6 +100,7 @@ impl LeaseService {
             read_index: path.read_index.clone(),
             primary_lessor: path.primary_lessor.clone(),
             proposer: path.proposer.clone(),
+            router: router.clone(),
             authenticator: path.authenticator.clone(),
             quota_guard: quota_guard.clone(),
             config: handles.config.clone(),
@@ -122,7 +126,7 @@ impl LeaseService {
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         // As in etcd, alarms are reported before validation errors.
-        self.quota_guard.check_quota(LEASE_COST).await?;
+        self.quota_guard.check_quota(by, LEASE_COST).await?;
         if request.ttl > limits::MAX_LEASE_TTL {
             return Err(Error::LeaseTTLTooLarge);
         }
@@ -133,7 +137,7 @@ impl LeaseService {
         request.ttl = request.ttl.max(self.min_lease_ttl());
         let who = self.authenticator.identify(by).await?;
         self.primary_lessor.admit_grant(true).await?;
-        match self.proposer.propose_for(by, &who, CommandRequest::LeaseGrant(request)).await? {
+        match self.router.write(by, &who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
                 response.header =
                     Some(self.headers.at_revision(self.state.store.current_revision()));
@@ -150,7 +154,7 @@ impl LeaseService {
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Error> {
         let who = self.authenticator.identify(by).await?;
-        match self.proposer.propose_for(by, &who, CommandRequest::LeaseRevoke(request)).await? {
+        match self.router.write(by, &who, CommandRequest::LeaseRevoke(request)).await? {
             Reply::LeaseRevoke(Revocation { mut response, .. }) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = Some(self.headers.at_revision(revision));
@@ -179,6 +183,13 @@ impl LeaseService {
         // etcd takes the header's revision before it renews.
         let header = Some(self.headers.at_revision(self.state.store.current_revision()));
         let who = self.authenticator.identify(by).await?;
+        if self.router.is_standby() {
+            self.authenticator.authorizer(&who).check_lease_change(request.id)?;
+            let call = LeaseCall::KeepAlive { id: request.id };
+            if let Some(response) = Box::pin(self.router.call_lease(call, &request)).await? {
+                return Ok(pb::LeaseKeepAliveResponse { header, ..response });
+            }
+        }
         let renew = self.renew_on_leader(&who, request.id, on_timeout);
         let ttl = self
             .runtime
@@ -369,6 +380,17 @@ impl LeaseService {
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let (id, keys) = (request.id, request.keys);
         let who = self.authenticator.identify(by).await?;
+        if self.router.is_standby() {
+            self.state.auth.check_user(&who)?;
+        }
+        let relayed = self.router.call_lease(LeaseCall::TimeToLive, &request).await?;
+        if let Some(response @ pb::LeaseTimeToLiveResponse { .. }) = relayed {
+            if keys {
+                self.authenticator.authorizer(&who).check_read_keys(&response.keys)?;
+            }
+            let header = Some(self.headers.at_revision(self.state.store.current_revision()));
+            return Ok(pb::LeaseTimeToLiveResponse { header, ..response });
+        }
         // Only the TTL comes from the leader. The keys may be many, and this member has them too.
         let query =
             self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
@@ -486,10 +508,21 @@ impl LeaseService {
     pub(in crate::node) async fn lease_leases(
         &self,
         by: &Caller,
-        _request: pb::LeaseLeasesRequest,
+        request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Error> {
         let who = self.authenticator.identify(by).await?;
         self.state.auth.check_user(&who)?;
+        let relayed = self.router.call_lease(LeaseCall::Leases, &request).await?;
+        if let Some(pb::LeaseLeasesResponse { leases, .. }) = relayed {
+            for step in leases.chunks(self.config.limits.step_keys) {
+                for lease in step {
+                    self.authenticator.authorizer(&who).check_read_lease_keys(lease.id)?;
+                }
+                yield_now().await;
+            }
+            let header = Some(self.headers.at_revision(self.state.store.current_revision()));
+            return Ok(pb::LeaseLeasesResponse { header, leases });
+        }
         // Unlike a sort, a heap can be filled and drained incrementally, with yields in between.
         let mut sorted = BinaryHeap::with_capacity(self.state.lessor.count());
         let mut from = Some(i64::MIN);

@@ -108,13 +108,13 @@ impl MaintenanceService {
         // A member that rejects clients cannot use the log, but must still report the CORRUPT
         // alarm.
         let is_local = request.action() == AlarmAction::Get
-            && self.gate.rejection().is_some()
+            && self.gate.rejection_for(true).is_some()
             && self.state.alarms.is_raised(AlarmType::Corrupt);
         let alarms = if is_local {
             self.authenticator.require_user_for_status(by).await?;
             self.state.alarms.list(request.alarm())
         } else {
-            let who = self.authenticator.identify(by).await?;
+            let who = self.authenticator.identify(&by.passing_fence()).await?;
             match self.proposer.propose_for(by, &who, CommandRequest::Alarm(request)).await? {
                 Reply::Alarm(response) => response.alarms,
                 other => return Err(unexpected_reply(other)),
@@ -206,7 +206,7 @@ impl MaintenanceService {
         by: &Caller,
         request: pb::HashKvRequest,
     ) -> Result<pb::HashKvResponse, Error> {
-        self.state.auth.check_admin(&self.authenticator.identify_for_status(by).await?)?;
+        self.authenticator.require_admin_for_status(by).await?;
         let start = self.clock.now();
         let hash = self.corruption_checker.hash_for_client(request.revision).await;
         self.metrics.hash_kv.observe_duration(self.clock.since(start));
@@ -240,7 +240,7 @@ impl MaintenanceService {
         &self,
         by: &Caller,
     ) -> Result<MaintenanceSnapshot, Error> {
-        self.authenticator.require_admin(by).await?;
+        self.authenticator.require_admin(&by.passing_fence()).await?;
         let backend = self.state.backend.clone();
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.failure_policy.or_stop(run_on_worker(&self.worker, begin).await)?;

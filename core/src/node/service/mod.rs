@@ -13,5 +13,6 @@ pub(super) mod maintenance;
 pub(super) mod peer;
 mod range;
 pub(super) mod range_stream;
+pub(super) mod standby;
 pub(super) mod watch;
 mod watch_access;

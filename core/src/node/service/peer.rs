@@ -26,6 +26,7 @@ use crate::node::replication::snapshot_receiver::SnapshotReceiver;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::request_path::router::Router;
 use crate::node::space::SpaceReclaimer;
 use crate::node::task::corruption::CorruptionChecker;
 use crate::node::version::ETCD_VERSION;
@@ -39,6 +40,7 @@ pub(in crate::node) struct PeerService {
     peers: Arc<PeerClient>,
     read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
+    router: Arc<Router>,
     forward_receiver: Arc<ForwardReceiver>,
     lease: Arc<LeaseService>,
     corruption_checker: Arc<CorruptionChecker>,
@@ -74,6 +76,7 @@ impl PeerService {
             peers: path.peers.clone(),
             read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
+            router: lease.router.clone(),
             forward_receiver: forward_receiver.clone(),
             lease: lease.clone(),
             corruption_checker: corruption_checker.clone(),
@@ -245,6 +248,10 @@ impl PeerService {
                 Response::FetchState,
             ),
             Request::Space(_) => Response::Space(self.space.local_space()),
+            Request::Standby(message) => {
+                let handled = async { self.router.link()?.clone().handle_peer(message).await };
+                into_response(handled.await.map(Box::new), Response::Standby)
+            }
             Request::Report(_) => error_response(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => {
                 error_response(Code::Unimplemented, "not a request between members")

@@ -187,7 +187,7 @@ impl KvService {
         read_state: &mut ReadState,
     ) -> Result<RangeOutput, Error> {
         if !request.serializable {
-            self.read_index.linearize().await?;
+            self.router.linearize(request.revision).await?;
         }
         let who = self.authenticator.identify(by).await?;
         self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
@@ -248,7 +248,7 @@ impl KvService {
         read_state: &mut ReadState,
     ) -> Result<(pb::TxnResponse, Vec<RangeOutput>), Error> {
         if !is_serializable(request) {
-            self.read_index.linearize().await?;
+            self.router.linearize(0).await?;
         }
         let who = self.authenticator.identify(by).await?;
         self.authenticator.authorizer(&who).check_txn(request)?;

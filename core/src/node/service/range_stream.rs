@@ -39,7 +39,7 @@ impl KvService {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
-            self.read_index.linearize().await?;
+            self.router.linearize(request.revision).await?;
         }
         let who = self.authenticator.identify(by).await?;
         self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;

@@ -29,6 +29,9 @@ pub struct NodeWatch {
     is_login_revoked: bool,
     /// The revision of the cluster's last recovery when the stream was opened.
     raised_revision: i64,
+    /// How often a standby had replaced its history by then.
+    replacements: u32,
+    passes_fence: bool,
     /// The timer for the next progress notifications. WATCH-13.
     progress_timer: Sleep,
     /// When the progress timer fires, in Unix milliseconds.
@@ -94,6 +97,8 @@ impl WatchService {
         let (progress_timer, progress_at) = self.new_progress_timer();
         NodeWatch {
             service: self.clone(),
+            replacements: self.gate.standby.replacements(),
+            passes_fence: caller.passes_fence(),
             stream: self.hub.stream(),
             access: WatchAccess::new(&self.auth, &self.authenticator, caller),
             is_login_revoked: false,
@@ -227,7 +232,8 @@ impl NodeWatch {
         }
         let gate = &self.service.gate;
         if self.is_login_revoked
-            || gate.rejection().is_some()
+            || gate.rejection_for(self.passes_fence).is_some()
+            || gate.standby.replacements() != self.replacements
             || gate.recoveries.raised_revision() != self.raised_revision
         {
             return Poll::Ready(None);

@@ -36,6 +36,7 @@ use crate::node::overwritten::OverwrittenEntries;
 use crate::node::repair::{MemberFile, MissingState, RepairServer, StartError};
 use crate::node::response::budget::ResponseBudget;
 use crate::node::space::{Defragmenter, HistoryRetention, SpaceReclaimer};
+use crate::node::standby::StandbySetup;
 use crate::platform::{Clock, Disk, Platform, Runtime, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{CheckedLog, LogHost, LogOptions, LogOwner, check_database};
@@ -68,9 +69,18 @@ struct OpenedStorage {
 impl Node {
     /// Opens the member's data, or creates it, and starts its Raft group and tasks. `R` is tokio in
     /// the server, and the step executor in all other hosts.
-    pub async fn start<R: AsyncRuntime>(
+    pub fn start<R: AsyncRuntime>(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+    ) -> impl Future<Output = Result<Arc<Node>, StartError>> {
+        Node::start_with::<R>(config, platform, None)
+    }
+
+    /// Like [`Node::start`], for a member that may have `--standby-of`.
+    pub async fn start_with<R: AsyncRuntime>(
         mut config: NodeConfig,
         platform: Arc<dyn Platform>,
+        standby: Option<StandbySetup>,
     ) -> Result<Arc<Node>, StartError> {
         let disk = platform.disk();
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
@@ -118,7 +128,8 @@ impl Node {
             transport,
             lost_cluster,
         };
-        let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
+        let handles = opened.into_handles(Arc::new(config), platform, parts);
+        let node = Arc::new(Node::new(handles, standby));
         node.handles.gate.set_wait(wait);
         node.start_tasks(initial_voters).await;
         leader_lease::shorten_after_expiry(&node.handles, former_promise);
@@ -365,7 +376,7 @@ impl OpenedStorage {
             transfers: Arc::default(),
         };
         Handles {
-            gate: Arc::new(ClientGate::new(&config, runtime, &divergence, &state.recoveries)),
+            gate: Arc::new(ClientGate::new(&config, runtime, &divergence, &state)),
             removal_notices,
             overwritten,
             runtime,

@@ -65,6 +65,9 @@ pub(super) fn spawn_recovery_tasks(node: &Node, initial_voters: BTreeSet<u64>) {
     let Handles { spawner, runtime, config, .. } = handles;
     spawner.spawn(StartupWaiter::new(handles, request_path).run(initial_voters));
     spawner.spawn(RevisionRaiser::new(handles, request_path).run());
+    if let Ok(link) = node.router.link() {
+        spawner.spawn(link.clone().run());
+    }
     spawner.spawn(RemovalChecker::new(handles, request_path).run());
     let (lineage, worker) = (handles.state.lineage.clone(), handles.shared.worker.clone());
     let (runtime, interval) = (*runtime, config.heartbeat_interval);

@@ -27,6 +27,7 @@ use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::node::space::SpaceReclaimer;
 use crate::platform::{Clock, Runtime};
+use crate::standby::StandbyState;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The number of revision samples per retention period, or per hour if that is shorter.
@@ -105,6 +106,7 @@ impl CompactionSchedule {
 pub(in crate::node) struct AutoCompactor {
     proposer: Arc<Proposer>,
     store: Arc<Store>,
+    standby: Arc<StandbyState>,
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
@@ -117,6 +119,7 @@ impl AutoCompactor {
         Arc::new(AutoCompactor {
             proposer: path.proposer.clone(),
             store: handles.state.store.clone(),
+            standby: handles.state.standby.clone(),
             config: handles.config.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
@@ -134,7 +137,8 @@ impl AutoCompactor {
         loop {
             schedule.sample(self.store.current_revision());
             self.runtime.sleep(schedule.interval()).await;
-            if !self.leader_state.role().is_leader {
+            // A standby compacts when its primary does.
+            if !self.leader_state.role().is_leader || self.standby.role().is_standby() {
                 continue;
             }
             let current = self.store.current_revision();

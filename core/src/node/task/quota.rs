@@ -7,9 +7,11 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::identity::Identity;
+use crate::auth::Caller;
 use crate::backend::Backend;
 use crate::cluster::{Alarms, MemberIdentity};
 use crate::error::Error;
+use crate::node::gate::ClientGate;
 use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
@@ -18,6 +20,7 @@ use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::node::space::SpaceReclaimer;
 use crate::quota::{Quota, put_cost};
 use crate::raft::StateMachineContext;
+use crate::standby::StandbyState;
 
 /// Checks writes against alarms and the quota.
 pub struct QuotaGuard {
@@ -25,6 +28,8 @@ pub struct QuotaGuard {
     read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     alarms: Arc<Alarms>,
+    standby: Arc<StandbyState>,
+    gate: Arc<ClientGate>,
     backend: Arc<Backend>,
     quota: Arc<Quota>,
     identity: MemberIdentity,
@@ -39,6 +44,8 @@ impl QuotaGuard {
             read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             alarms: handles.state.alarms.clone(),
+            standby: handles.state.standby.clone(),
+            gate: handles.gate.clone(),
             backend: handles.state.backend.clone(),
             quota: handles.state.quota.clone(),
             identity: handles.identity,
@@ -63,7 +70,14 @@ impl QuotaGuard {
     }
 
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
-    pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
+    pub(in crate::node) async fn check_quota(&self, by: &Caller, cost: u64) -> Result<(), Error> {
+        // A standby's writes count towards the primary's quota.
+        if self.standby.stored_role().is_standby() {
+            return Ok(());
+        }
+        if self.standby.fenced_by().is_some() {
+            self.gate.admit(by.passes_fence()).await?;
+        }
         if let Some(error) = self.alarm_error() {
             // Catch up first, because an entry that this member has not applied may have disarmed
             // the alarm. Proposing the write instead would let rejected writes fill the log on a

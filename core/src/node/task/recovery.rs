@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::standby_command::Step;
 use crate::apply::ReplicatedState;
 use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
@@ -15,6 +16,7 @@ use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::raft::RaftGroup;
 use crate::recovery::{RecoveryCause, RevisionRaise};
+use crate::standby::StandbyRole;
 
 /// Proposes a [`RevisionRaise`] whenever this member leads and has a recovery mark.
 pub(in crate::node) struct RevisionRaiser {
@@ -81,9 +83,28 @@ impl RevisionRaiser {
             // An error means that the node is stopping, which cancels this task.
             _ = self.leader.wait_before_retry().await;
         }
+        while !self.settle_standby_role(term).await {
+            _ = self.leader.wait_before_retry().await;
+        }
         self.prober.ensure_clock_reading().await;
         let (marks, current) = (self.state.recoveries.marks(), self.state.store.current_revision());
-        RevisionRaise::for_marks(&marks, current, self.cluster_clock.cluster_time())
+        let raise = RevisionRaise::for_marks(&marks, current, self.cluster_clock.cluster_time())?;
+        let is_standby = self.state.standby.stored_role().is_standby();
+        Some(if is_standby { RevisionRaise { revision: current, ..raise } } else { raise })
+    }
+
+    /// Returns whether it is decided if the recovered cluster is a standby. One that was restored
+    /// without `--standby-of` is not.
+    async fn settle_standby_role(&self, term: u64) -> bool {
+        let ReplicatedState { standby, recoveries, .. } = &*self.state;
+        let is_restored = recoveries.marks().iter().any(|it| it.cause() == RecoveryCause::Restore);
+        match standby.role() {
+            StandbyRole::Joining => false,
+            role if role.is_standby() && is_restored && !standby.has_primary() => {
+                self.proposer.propose_step(term, Step::End(true)).await.is_ok()
+            }
+            _ => true,
+        }
     }
 
     /// Whether members that were added after a copy was taken may yet connect. They would show that

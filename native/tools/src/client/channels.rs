@@ -286,7 +286,7 @@ pub(super) fn connect_error(endpoint: &str, cause: Cause<'_>) -> RpcError {
 
 /// Whether the server rejected a call with an HTTP status that begins with `digits`. gRPC servers
 /// always send the status 200; tonic reports others only in the message.
-fn has_http_status(status: &Status, digits: &str) -> bool {
+pub(super) fn has_http_status(status: &Status, digits: &str) -> bool {
     let phrases = ["while receiving response with status: ", "mapped from HTTP status code "];
     phrases.iter().any(|phrase| status.message().contains(&format!("{phrase}{digits}")))
 }

@@ -19,6 +19,10 @@ use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
 use coracle_api::rpcs;
+use coracle_api::standby::{
+    STANDBY_CONTROL_PATH, STANDBY_STATUS_PATH, StandbyControlRequest, StandbyControlResponse,
+    StandbyStatus, StandbyStatusRequest,
+};
 use coracle_core::node::DIVERGENCE_MESSAGE;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::{BidiStream, Client, Effect, Reply, ReplyStream, RpcError};
@@ -290,7 +294,12 @@ pub(super) fn status_error(status: Status) -> RpcError {
 
 /// The path of the RPC called `rpc`, which may differ in case: `HashKv` for `HashKV`.
 fn rpc_path(rpc: &str) -> Result<PathAndQuery, Status> {
-    let own = [("Moment", moment::PATH), ("EndBackup", backup::END_BACKUP_PATH)];
+    let own = [
+        ("Moment", moment::PATH),
+        ("EndBackup", backup::END_BACKUP_PATH),
+        ("StandbyStatus", STANDBY_STATUS_PATH),
+        ("StandbyControl", STANDBY_CONTROL_PATH),
+    ];
     let by_path = [CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC];
     let mut paths = (rpcs::ALL.iter().map(|it| (it.name, it.path)))
         .chain(own)
@@ -370,6 +379,8 @@ impl Client for GrpcClient {
     unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
     unary! { moment Moment Reads MomentRequest Moment; }
     unary! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
+    unary! { standby_status StandbyStatus Reads StandbyStatusRequest StandbyStatus; }
+    unary! { standby_control StandbyControl Writes StandbyControlRequest StandbyControlResponse; }
 
     fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
         duplex(|requests| self.open_stream("Watch", requests.boxed(), LeaderRequirement::Required))

@@ -18,4 +18,4 @@ pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
 pub(crate) use self::upload::upload;
-pub use self::upstream::{Metadata, ResponseStream, Upstream};
+pub use self::upstream::{CallFailure, Metadata, PROXY_STREAM_WINDOW, ResponseStream, Upstream};

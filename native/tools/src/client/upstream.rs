@@ -1,5 +1,7 @@
-//! The members behind a proxy. The proxy forwards encoded messages to one of them, and fails over
-//! to another when that one does not respond or has no leader.
+//! The members behind a proxy, or the primary of a standby. Both forward encoded messages to them.
+//!
+//! The proxy uses one member, and fails over to another when that one does not respond or has no
+//! leader. A standby chooses the member of each call itself.
 
 use std::time::Duration;
 
@@ -8,16 +10,18 @@ use coracle_api::error::Code;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::ConnectionConfig;
-use futures_util::StreamExt;
 use futures_util::future::{pending, select_ok};
 use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use http::uri::PathAndQuery;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use super::channels::{causes, configure_endpoint, is_unsent, normalized_code};
+use super::channels::{
+    Channels, causes, configure_endpoint, has_http_status, is_unsent, normalized_code,
+};
 use super::codec::BytesCodec;
 use super::dial::Dialers;
 use super::grpc::{HEALTH_RPC, MessageLimits, ready, rpc_error, single_request, status_error};
@@ -26,10 +30,24 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The HTTP/2 flow-control window of each call. The proxy's bounds what a slow client can make it
+/// buffer.
+pub const PROXY_STREAM_WINDOW: u32 = 1 << 20;
+
 /// The names and values of a call's metadata.
 pub type Metadata = Vec<(&'static str, String)>;
 /// The responses of a call. An error is the last item.
 pub type ResponseStream = BoxStream<'static, Result<Bytes, RpcError>>;
+
+/// The failure of [`Upstream::call_member`] before any response.
+pub enum CallFailure {
+    /// The call was never sent, so that even a write can be retried.
+    Unsent(RpcError),
+    /// The member has responded with this status.
+    Status(RpcError),
+    /// The connection broke, or the server does not speak gRPC.
+    Transport(RpcError),
+}
 
 #[derive(Clone)]
 struct Target {
@@ -41,6 +59,7 @@ struct Target {
 /// which its endpoint was added.
 pub struct Upstream {
     connection: ConnectionConfig,
+    stream_window: u32,
     targets: Mutex<Vec<Target>>,
     current: watch::Sender<Target>,
     /// Triggers an immediate probe.
@@ -49,16 +68,27 @@ pub struct Upstream {
 
 impl Upstream {
     /// Creates lazy connections. Fails only for invalid settings; the members may be down.
-    pub fn new(connection: ConnectionConfig) -> Result<Upstream, RpcError> {
-        let targets = build_targets(&connection, &connection.endpoints)?;
+    pub fn new(connection: ConnectionConfig, stream_window: u32) -> Result<Upstream, RpcError> {
+        let targets = build_targets(&connection, &connection.endpoints, stream_window)?;
         let current = watch::Sender::new(targets[0].clone());
-        Ok(Upstream { connection, targets: Mutex::new(targets), current, probe_now: Notify::new() })
+        Ok(Upstream {
+            connection,
+            stream_window,
+            targets: Mutex::new(targets),
+            current,
+            probe_now: Notify::new(),
+        })
     }
 
     /// Sets the endpoints that are available for failover.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), RpcError> {
-        *self.targets.lock() = build_targets(&self.connection, endpoints)?;
+        *self.targets.lock() = build_targets(&self.connection, endpoints, self.stream_window)?;
         Ok(())
+    }
+
+    /// The valid endpoints, in the order of their indexes.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.targets.lock().iter().map(|target| target.endpoint.clone()).collect()
     }
 
     /// The settings for the endpoint in use.
@@ -180,6 +210,33 @@ impl Upstream {
         Ok(messages.boxed())
     }
 
+    /// Makes one call to the endpoint with this index, without failover or retries.
+    pub async fn call_member(
+        &self,
+        index: usize,
+        path: &'static str,
+        metadata: &Metadata,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<ResponseStream, CallFailure> {
+        let target = self.targets.lock()[index].clone();
+        match self.start(&target, path, metadata, requests).await {
+            Ok(responses) => Ok(responses.map_err(status_error).boxed()),
+            Err(status) if causes(&status).any(is_unsent) => {
+                Err(CallFailure::Unsent(status_error(status)))
+            }
+            Err(status) if causes(&status).next().is_some() || has_http_status(&status, "") => {
+                Err(CallFailure::Transport(status_error(status)))
+            }
+            Err(status) => Err(CallFailure::Status(status_error(status))),
+        }
+    }
+
+    /// Opens a new connection to the endpoint with this index, to learn why calls to it fail.
+    pub async fn diagnose(&self, index: usize) -> Option<RpcError> {
+        let endpoint = self.targets.lock()[index].endpoint.clone();
+        Channels::connect(&self.connection.with_endpoint(&endpoint)).await.err()
+    }
+
     /// Opens a bidirectional stream. etcd responds only after the first request.
     pub async fn open(
         &self,
@@ -239,6 +296,7 @@ async fn cancel_on_failover<T>(
 fn build_targets(
     connection: &ConnectionConfig,
     endpoints: &[String],
+    stream_window: u32,
 ) -> Result<Vec<Target>, RpcError> {
     let (mut dialers, mut targets) = (Dialers::new(&connection.tls)?, Vec::new());
     let mut failure = rpc_error(Code::InvalidArgument, "no endpoints found".to_owned());
@@ -248,6 +306,7 @@ fn build_targets(
                 // All clients share the connection, so slow readers must not exhaust its
                 // flow-control window.
                 let endpoint = configure_endpoint(endpoint, connection)
+                    .initial_stream_window_size(stream_window)
                     .initial_connection_window_size(i32::MAX as u32);
                 let channel = endpoint
                     .connect_timeout(connection.dial_timeout)

@@ -26,7 +26,7 @@ use coracle_core::sync::Mutex;
 
 use super::frame::{self, FrameKind, FrameReader, MAX_HELLO_BYTES};
 use super::proofs::{PasswordHash, Purpose, Transcript};
-use crate::config::RootPassword;
+use crate::config::PasswordFile;
 use crate::system::socket::Socket;
 
 /// The delay before a rejected password is tried again. Each attempt costs both sides a bcrypt.
@@ -63,7 +63,7 @@ pub(crate) enum KeySource {
 pub(crate) struct PeerAuthSettings {
     /// Whether every peer port demands a certificate, which is then the credential.
     pub(crate) has_certificates: bool,
-    pub(crate) root_password: Option<RootPassword>,
+    pub(crate) root_password: Option<PasswordFile>,
 }
 
 /// Checks the password of a peer that asks for the key.

@@ -53,7 +53,9 @@ fn main() -> Result<()> {
     // Generate `Bytes` fields, so that keys and values are zero-copy slices of the received frame.
     config.bytes(["."]).out_dir(&messages);
     // Box these large fields, because peer messages are copied often.
-    for field in ["PeerRequest.summary", "PeerResponse.summary", "LineageSummary.sender"] {
+    let summaries = ["PeerRequest.summary", "PeerResponse.summary", "LineageSummary.sender"];
+    let standby = ["Command.request.standby", "PeerResponse.response.standby"];
+    for field in summaries.into_iter().chain(standby) {
         config.boxed(format!(".coraclepb.{field}"));
     }
     config.compile_fds(descriptors.clone())?;

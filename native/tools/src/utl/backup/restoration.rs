@@ -119,7 +119,8 @@ impl<'a> Restorer<'a> {
             let reached = restored.position.revision;
             ensure!(
                 reached == revision,
-                "cannot restore {target}: a recovery raised the revision past it, to {reached}"
+                "cannot restore {target}: a recovery or a reseed raised the revision past it, to \
+                 {reached}"
             );
         }
         Ok(restored)
@@ -263,7 +264,7 @@ impl<'a> Restorer<'a> {
     ) -> Result<bool> {
         let name = &self.catalog.log_name(log);
         let mut previous = (log.from.index, log.from.command);
-        while let Some((index, command)) =
+        while let Some((index, mut command)) =
             decoder.next_command().map_err(|it| self.read_error(name, it))?
         {
             let (at, before) =
@@ -283,11 +284,16 @@ impl<'a> Restorer<'a> {
             let (id, unix_millis) = (command.id, at.unix_millis.max(command.unix_millis));
             state.has_timestamp = command.unix_millis != 0;
             state.members.apply(&command);
+            let mut last_revision = log.to.revision;
+            if let RestoreTarget::Revision(revision) = target {
+                BackupReplay::truncate(&mut command, revision);
+                last_revision = last_revision.min(revision);
+            }
             state.replay.apply(index, command)?;
             let revision = state.replay.store().current_revision();
             state.position = Position { index, command: id, revision, unix_millis };
             ensure!(
-                index != log.to.index || revision == log.to.revision,
+                index != log.to.index || [last_revision, log.to.revision].contains(&revision),
                 "{name} produced revision {revision}, which does not match its name"
             );
             inspect(state)?;

@@ -5,7 +5,7 @@ use coracle_core::platform::hash_password;
 use super::super::frame::FrameKind;
 use super::super::proofs::{PasswordHash, Purpose, Transcript};
 use super::*;
-use crate::config::RootPassword;
+use crate::config::PasswordFile;
 use crate::secrets::BcryptThreads;
 
 const KEY: &str = "the cluster's key";
@@ -48,7 +48,7 @@ async fn start_acceptor(key: Option<HeldKey>, has_certificates: bool) -> PeerTar
 
 fn dialler(key: Option<HeldKey>, password: Option<&str>) -> TcpTransport {
     let transport = transport(CLUSTER_ID);
-    let root_password = password.map(|it| RootPassword { path: "".into(), at_start: it.into() });
+    let root_password = password.map(|it| PasswordFile { path: "".into(), at_start: it.into() });
     transport.auth().configure(PeerAuthSettings { has_certificates: false, root_password });
     transport.auth().update_key(|own| *own = key);
     transport

@@ -1,0 +1,380 @@
+//! Serves the requests of a standby's clients that need its primary.
+//!
+//! A fenced primary still answers reads and keep-alives. So a member that has the primary's answer
+//! confirms with its own quorum that no promotion was committed, and otherwise serves the request
+//! itself.
+
+mod forwarded;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use prost::Message;
+
+use self::forwarded::{Effect, Forwarded};
+use super::client::{Endpoint, Failure, path};
+use super::context::Context;
+use super::probe::revision_query;
+use super::{accounts, control};
+use crate::api::coraclepb::auth_command::Request as AuthRequest;
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::standby_command::Step;
+use crate::api::coraclepb::{AuthCommand, Command, LeaseChanges};
+use crate::api::etcdserverpb::AuthenticateRequest;
+use crate::api::identity::Identity;
+use crate::api::reply::{Outcome, Reply};
+use crate::audit::PendingAudit;
+use crate::auth::{Caller, ROOT_USER};
+use crate::error::{Code, Error};
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::read_batches::ReadBatches;
+use crate::node::request_path::router::{LeaseCall, PasswordCheck, Relayed};
+use crate::platform::CallError;
+use crate::standby::{Passwords, StandbyRole};
+
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+type ReadResult = Result<(), Error>;
+
+pub(super) struct Relay {
+    context: Arc<Context>,
+    authenticator: Arc<Authenticator>,
+    reads: ReadBatches<oneshot::Sender<ReadResult>>,
+    /// How far the endpoint in use is from that of the leader's session.
+    offset: AtomicUsize,
+}
+
+fn unavailable(text: impl std::fmt::Display) -> Error {
+    Error::Other(Code::Unavailable, format!("etcdserver: {text}"))
+}
+
+/// The error for a client. It must not suggest that the client's own credentials are wrong.
+fn client_error(failure: Failure) -> Error {
+    match failure.cause {
+        CallError::Failed(error) if !failure.is_denied() && !failure.is_unsent() => error,
+        _ => unavailable(failure),
+    }
+}
+
+impl Relay {
+    pub(super) fn new(context: Arc<Context>, path: &RequestPath) -> Relay {
+        let authenticator = path.authenticator.clone();
+        Relay { context, authenticator, reads: ReadBatches::new(), offset: AtomicUsize::new(0) }
+    }
+
+    /// Confirms batches of reads until the node stops.
+    pub(super) async fn run(&self) {
+        let confirm = async |batch: Vec<oneshot::Sender<ReadResult>>| {
+            let result = self.linearize_alone(0).await;
+            batch.into_iter().for_each(|reader| _ = reader.send(result.clone()));
+        };
+        self.reads.run(self.context.runtime, &self.context.clock, confirm).await;
+    }
+
+    fn endpoint(&self) -> Endpoint<'_> {
+        let followed = self.context.progress.lock().endpoint.unwrap_or(0);
+        self.context.client.at(followed + self.offset.load(Ordering::Relaxed))
+    }
+
+    /// Moves on to the next endpoint, if `failure` shows that this one does not work.
+    fn record_failure(&self, endpoint: Endpoint<'_>, failure: &Failure) {
+        let is_broken = failure.is_unsent() || failure.has_code(Code::Unavailable);
+        if is_broken && self.endpoint().index == endpoint.index {
+            let next =
+                (self.offset.load(Ordering::Relaxed) + 1) % self.context.client.endpoints.len();
+            self.offset.store(next, Ordering::Relaxed);
+        }
+    }
+
+    async fn with_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let Context { runtime, config, .. } = &*self.context;
+        runtime.timeout(config.request_timeout(), work).await.unwrap_or(Err(Error::Timeout))
+    }
+
+    /// Pauses before another attempt of a request that began at `began`. Fails, and names the
+    /// primary, once an election at either site would have ended.
+    async fn pause_or_fail(&self, began: Duration, failure: Option<Failure>) -> Result<(), Error> {
+        let context = &self.context;
+        let is_stopped = context.standby().role() == StandbyRole::Stopped;
+        if !is_stopped && context.clock.since(began) < context.config.election_timeout * 3 {
+            context.runtime.sleep(RETRY_DELAY).await;
+            return Ok(());
+        }
+        let status = context.status();
+        let cause = match failure {
+            Some(failure) => failure.to_string(),
+            None if status.problem.is_empty() => "it is catching up".to_owned(),
+            None => status.problem,
+        };
+        let primary = status.endpoints.join(",");
+        Err(unavailable(format!("this standby cannot use its primary ({primary}): {cause}")))
+    }
+
+    /// Makes a call that may be repeated, and confirms that the primary still was one.
+    async fn query(&self, path: &'static str, request: Bytes) -> Relayed<Bytes> {
+        let (context, began) = (&self.context, self.context.clock.now());
+        let call = async {
+            loop {
+                if !context.is_connected() {
+                    self.pause_or_fail(began, None).await?;
+                    continue;
+                }
+                let endpoint = self.endpoint();
+                match endpoint.call_encoded(path, request.clone()).await {
+                    Err(failure) if failure.is_unsent() || failure.has_code(Code::Unavailable) => {
+                        self.record_failure(endpoint, &failure);
+                        self.pause_or_fail(began, Some(failure)).await?;
+                    }
+                    result => return Ok::<_, Error>(result.map_err(client_error)),
+                }
+            }
+        };
+        let result = context.unless(|| context.is_promoted(), call).await.transpose()?;
+        context.read_index.linearize().await?;
+        result.filter(|_| !context.is_promoted()).transpose()
+    }
+
+    pub(super) async fn linearize(&self, revision: i64) -> ReadResult {
+        if revision > 0 {
+            return self.linearize_alone(revision).await;
+        }
+        let (sender, result) = oneshot::channel();
+        self.reads.push(sender);
+        self.with_timeout(async { result.await.unwrap_or(Err(Error::Stopped)) }).await
+    }
+
+    async fn linearize_alone(&self, revision: i64) -> ReadResult {
+        self.with_timeout(async {
+            let before = self.context.revision();
+            let read =
+                |revision| self.query(path::RANGE, revision_query(revision).encode_to_vec().into());
+            let response = match read(revision).await {
+                // The local read rejects it, after the permission check.
+                Err(Error::FutureRev) => read(0).await,
+                response => response,
+            };
+            let Some(response) = response? else { return Ok(()) };
+            let revision = forwarded::check_header(&self.context, before, response)?;
+            match self.wait_for(revision).await {
+                Err(_) if self.context.is_promoted() => self.context.read_index.linearize().await,
+                waited => waited,
+            }
+        })
+        .await
+    }
+
+    /// Waits until the primary's `revision` is applied here. Fails if it never will be.
+    async fn wait_for(&self, revision: i64) -> Result<(), Error> {
+        let (context, standby) = (&self.context, self.context.standby());
+        let follows = || matches!(standby.role(), StandbyRole::Following | StandbyRole::Switching);
+        context.wait_until(|| context.revision() >= revision || !follows()).await;
+        // The role is read last: after a failover, the same revision is another one.
+        let (applied, is_promoted) = (context.revision(), context.is_promoted());
+        let last = if is_promoted { context.known_history().revision } else { applied };
+        match revision <= last {
+            true => Ok(()),
+            false => {
+                Err(unavailable("the standby has stopped following before it had the response"))
+            }
+        }
+    }
+
+    pub(super) async fn call_lease(&self, call: LeaseCall, request: Bytes) -> Relayed<Bytes> {
+        let path = match call {
+            LeaseCall::KeepAlive { .. } => path::KEEP_ALIVE,
+            LeaseCall::TimeToLive => path::TIME_TO_LIVE,
+            LeaseCall::Leases => path::LEASES,
+        };
+        let response = self.with_timeout(self.query(path, request)).await;
+        if let (LeaseCall::KeepAlive { id }, Ok(Some(response))) = (call, &response) {
+            forwarded::check_header(&self.context, 0, response.clone())?;
+            if forwarded::is_renewed(response.clone()) {
+                self.context.forwarded.lock().record_renewal(id, self.context.clock.now());
+            }
+        }
+        response
+    }
+
+    pub(super) async fn check_password(
+        &self,
+        request: &AuthenticateRequest,
+    ) -> Result<PasswordCheck, Error> {
+        let context = &self.context;
+        let passwords = context.record().passwords();
+        let has_hash =
+            context.state.auth.password_hash(&request.name).is_ok_and(|it| !it.0.is_empty());
+        if passwords == Passwords::Current || (passwords == Passwords::Incomplete && has_hash) {
+            return Ok(PasswordCheck::Local);
+        }
+        for _ in context.client.all().take_while(|_| context.is_connected()) {
+            let endpoint = self.endpoint();
+            match endpoint.authenticate(request).await {
+                Ok(_) => return Ok(PasswordCheck::AcceptedByPrimary),
+                Err(failure) if failure.is_unsent() || failure.has_code(Code::Unavailable) => {
+                    self.record_failure(endpoint, &failure);
+                }
+                Err(Failure { cause: CallError::Failed(error), .. }) => return Err(error),
+                Err(failure) => return Err(unavailable(failure)),
+            }
+        }
+        match request.name == ROOT_USER {
+            // Otherwise no operator could fail over.
+            true => Ok(PasswordCheck::Local),
+            false => {
+                Err(unavailable("the password may have changed, and the primary cannot check it"))
+            }
+        }
+    }
+
+    pub(super) async fn write(
+        &self,
+        by: &Caller,
+        who: &Identity,
+        request: &CommandRequest,
+    ) -> Option<Outcome> {
+        let audit = by.auditor().map(|auditor| {
+            let command =
+                Command { request: Some(forwarded::without_password(request)), ..<_>::default() };
+            PendingAudit::new(&**auditor, who, &command.encode_to_vec().into())
+        });
+        let outcome = self.with_timeout(self.forward(who, request)).await.transpose();
+        match (audit, &outcome) {
+            (Some(audit), Some(outcome)) => audit.finish(outcome, false),
+            (Some(audit), None) => audit.cancel(),
+            (None, _) => {}
+        }
+        outcome
+    }
+
+    async fn forward(&self, who: &Identity, request: &CommandRequest) -> Relayed<Reply> {
+        let (context, standby) = (&self.context, self.context.standby());
+        let call = Forwarded::new(request)?;
+        let mut began = context.clock.now();
+        loop {
+            if standby.role() == StandbyRole::Switching {
+                context.wait_until(|| standby.role() != StandbyRole::Switching).await;
+                began = context.clock.now();
+            }
+            if context.is_promoted() {
+                return Ok(None);
+            }
+            if !context.is_connected() {
+                self.pause_or_fail(began, None).await?;
+                continue;
+            }
+            self.authorize(who, request).await?;
+            if standby.role() != StandbyRole::Following {
+                continue;
+            }
+            let (before, regrants) = (context.revision(), context.record().regrants);
+            let endpoint =
+                self.endpoint().with_timeout(context.config.request_timeout() - RETRY_DELAY);
+            let failure = match endpoint.call_encoded(call.path, call.request.clone()).await {
+                Ok(response) => {
+                    let (reply, effect) =
+                        forwarded::read_reply(context, request, before, response)?;
+                    return Ok(self.settle(effect, regrants).await?.then_some(reply));
+                }
+                Err(failure) => failure,
+            };
+            self.record_failure(endpoint, &failure);
+            if !failure.is_unsent() && !failure.has_code(Code::Unavailable) {
+                // The rejection may come from a primary that has been replaced.
+                context.read_index.linearize().await?;
+                if context.is_promoted() {
+                    return Ok(None);
+                }
+            }
+            let is_own_fence = failure.is(&Error::Corrupt)
+                && (standby.role() == StandbyRole::Switching
+                    || !context.record().abandoned_fences.is_empty());
+            if !is_own_fence && !failure.is_unsent() {
+                return Err(client_error(failure));
+            }
+            if standby.role() == StandbyRole::Following {
+                self.pause_or_fail(began, Some(failure)).await?;
+            }
+        }
+    }
+
+    /// Checks the client's permissions, because the primary sees only the standby's user.
+    async fn authorize(&self, who: &Identity, request: &CommandRequest) -> Result<(), Error> {
+        let context = &self.context;
+        if let CommandRequest::Auth(AuthCommand { request: Some(AuthRequest::Enable(_)) }) = request
+            && !context.client.has_credentials()
+        {
+            let text = "authentication would lock this standby out of its primary; first restart it \
+                        with --standby-user and --standby-password-file";
+            return Err(Error::Other(Code::FailedPrecondition, text.to_owned()));
+        }
+        // Another member may have just changed the permissions.
+        context.read_index.linearize().await?;
+        if matches!(request, CommandRequest::LeaseRevoke(_))
+            && context.state.auth.check_admin(who).is_err()
+        {
+            // The lease may have keys that have not arrived yet.
+            self.linearize(0).await?;
+        }
+        self.authenticator.authorizer(who).check_command(request)
+    }
+
+    /// Waits until the `effect` of a write is durable here too. Returns false if a promotion has
+    /// preceded it, so that this cluster must execute the write itself.
+    async fn settle(&self, effect: Effect, regrants: u64) -> Result<bool, Error> {
+        let context = &self.context;
+        let lease_step =
+            |changes| Step::Leases(LeaseChanges { regrants, is_forwarded: true, ..changes });
+        let step = match effect {
+            Effect::Keys { revision, has_written } => {
+                if has_written {
+                    context.forwarded.lock().record_write(revision, context.clock.now());
+                }
+                return self.wait_for(revision).await.map(|()| true);
+            }
+            Effect::Accounts { logged_out } => return self.settle_accounts(logged_out).await,
+            Effect::Compaction { revision, compacted } => {
+                self.wait_for(revision).await?;
+                Step::Compact(compacted)
+            }
+            Effect::Grant(lease) => {
+                context.forwarded.lock().record_renewal(lease.id, context.clock.now());
+                lease_step(LeaseChanges { granted: vec![lease], ..LeaseChanges::default() })
+            }
+            Effect::Revocation { revision, id } => {
+                self.wait_for(revision).await?;
+                lease_step(LeaseChanges { revoked: vec![id], ..LeaseChanges::default() })
+            }
+        };
+        // A step may be applied twice, so it is retried until its outcome is known.
+        while context.proposer.propose(&Identity::Internal, step.clone().into()).await.is_err() {
+            if context.is_promoted() {
+                // A switchover has copied all that the primary did before its fence.
+                let is_copied = context.record().promotion.is_some_and(|it| !it.is_failover);
+                return if is_copied { Ok(true) } else { Err(Error::TimeoutDueToLeaderFail) };
+            }
+            context.leader.wait_before_retry().await?;
+        }
+        Ok(true)
+    }
+
+    async fn settle_accounts(&self, logged_out: Vec<String>) -> Result<bool, Error> {
+        let context = &self.context;
+        while control::sync_accounts(context, logged_out.clone()).await.is_err() {
+            if context.is_promoted() {
+                // A fence does not stop changes of users, so this one may have missed the switchover.
+                let copied = context.record().auth;
+                let current = accounts::read_status(self.endpoint()).await;
+                return current.map(|current| Some(current) == copied).map_err(unavailable);
+            }
+            context.leader.wait_before_retry().await?;
+        }
+        Ok(true)
+    }
+}

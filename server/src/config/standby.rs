@@ -1,0 +1,51 @@
+//! Reads the flags of a standby.
+
+use coracle_ctl::environment::Tls;
+
+use super::PasswordFile;
+use super::sources::FlagValues;
+
+/// How a standby reaches its primary.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StandbyConfig {
+    pub endpoints: Vec<String>,
+    pub user: String,
+    pub password: Option<PasswordFile>,
+    pub tls: Tls,
+}
+
+/// `None` without `--standby-of`.
+pub(super) fn read(values: &FlagValues) -> Result<Option<StandbyConfig>, String> {
+    let endpoints = values.advertisable_urls("standby-of").map_err(|(_, error)| {
+        format!("--standby-of takes client URLs, such as https://10.0.0.1:2379 ({error})")
+    })?;
+    if endpoints.is_empty() {
+        return Ok(None);
+    }
+    let given = |name| values.non_empty(name).map(str::to_owned);
+    let tls = Tls {
+        certificate: given("standby-cert-file"),
+        key: given("standby-key-file"),
+        trusted_ca: given("standby-trusted-ca-file"),
+        insecure_transport: true,
+        ..Tls::default()
+    };
+    if tls.certificate.is_some() != tls.key.is_some() {
+        return Err(
+            "--standby-cert-file and --standby-key-file need each other; set both".to_owned()
+        );
+    }
+    if let Some(plain) = endpoints.iter().find(|url| !url.starts_with("https:") && !url.starts_with("unixs:"))
+        && (tls.certificate.is_some() || tls.trusted_ca.is_some())
+    {
+        return Err(format!(
+            "--standby-of has {plain}, which would ignore the standby's TLS flags; use https"
+        ));
+    }
+    let password = PasswordFile::from_flag(values, "standby-password-file")?;
+    if password.is_none() && !["", "root"].contains(&values.get("standby-user")) {
+        return Err("--standby-user has no password; set --standby-password-file".to_owned());
+    }
+    let user = given("standby-user").unwrap_or_else(|| "root".to_owned());
+    Ok(Some(StandbyConfig { endpoints, user, password, tls }))
+}

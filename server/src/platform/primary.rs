@@ -1,0 +1,122 @@
+//! A standby's calls to its primary, over the connections that the proxy uses too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_api::standby::{STANDBY_METADATA, STANDBY_STATUS_PATH};
+use coracle_core::api::etcdserverpb::AuthenticateRequest;
+use coracle_core::error::{Code, Error};
+use coracle_core::platform::{CallError, Primary, PrimaryCall, PrimaryResponses};
+use coracle_ctl::client::RpcError;
+use coracle_ctl::environment::ConnectionConfig;
+use coracle_tools::client::{CallFailure, Upstream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use tokio::sync::oneshot;
+
+use crate::config::StandbyConfig;
+
+/// Fills a link of 2.5 Gbit/s with a round trip of 100 ms. With a smaller window, etcd would find
+/// the watch blocked, and reread its backlog.
+const STREAM_WINDOW: u32 = 32 << 20;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+const KEEPALIVE_TIME: Duration = Duration::from_secs(10);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) struct GrpcPrimary {
+    upstream: Arc<Upstream>,
+    config: StandbyConfig,
+}
+
+impl GrpcPrimary {
+    /// Reads the TLS files. The connections will run on the calling runtime.
+    pub(crate) fn new(config: &StandbyConfig) -> Result<GrpcPrimary, String> {
+        let connection = ConnectionConfig {
+            endpoints: config.endpoints.clone(),
+            dial_timeout: DIAL_TIMEOUT,
+            keepalive_time: KEEPALIVE_TIME,
+            keepalive_timeout: KEEPALIVE_TIMEOUT,
+            max_request_bytes: i32::MAX as usize,
+            max_receive_bytes: i32::MAX as usize,
+            tls: config.tls.clone(),
+            credentials: None,
+        };
+        let upstream = Upstream::new(connection, STREAM_WINDOW).map_err(|error| error.message)?;
+        Ok(GrpcPrimary { upstream: Arc::new(upstream), config: config.clone() })
+    }
+}
+
+impl Primary for GrpcPrimary {
+    fn endpoints(&self) -> Vec<String> {
+        self.upstream.endpoints()
+    }
+
+    fn call(&self, endpoint: usize, call: PrimaryCall) -> PrimaryResponses {
+        let PrimaryCall { path, request, token, requires_leader, stays_open } = call;
+        let mut metadata = vec![(STANDBY_METADATA, "true".to_owned())];
+        metadata.extend(requires_leader.then(|| ("hasleader", "true".to_owned())));
+        metadata.extend(token.map(|token| ("token", token)));
+        // The call is cancelled only when both of its directions are dropped.
+        let (open, closed) = oneshot::channel::<()>();
+        let open = stays_open.then_some(open);
+        let rest = closed.into_stream().filter_map(|_| std::future::ready(None));
+        let requests = stream::iter([request]).chain(rest).boxed();
+        let upstream = self.upstream.clone();
+        let responses = async move {
+            let failure = match upstream.call_member(endpoint, path, &metadata, requests).await {
+                Ok(responses) => {
+                    return Ok(responses.map_err(move |error| {
+                        let _until_dropped = &open;
+                        failed(error)
+                    }));
+                }
+                Err(failure) => failure,
+            };
+            Err(match failure {
+                // Each attempt to follow begins with this call, so it has the time to find out why.
+                CallFailure::Unsent(error) | CallFailure::Transport(error)
+                    if path == STANDBY_STATUS_PATH =>
+                {
+                    CallError::Unsent(with_fix(&upstream.diagnose(endpoint).await.unwrap_or(error)))
+                }
+                CallFailure::Unsent(error) => CallError::Unsent(with_fix(&error)),
+                CallFailure::Transport(error) => {
+                    CallError::Failed(Error::Other(Code::Unavailable, error.message))
+                }
+                CallFailure::Status(error) => failed(error),
+            })
+        };
+        responses.try_flatten_stream().boxed()
+    }
+
+    fn login(&self) -> Option<AuthenticateRequest> {
+        let password = self.config.password.as_ref()?.current();
+        Some(AuthenticateRequest { name: self.config.user.clone(), password })
+    }
+
+    fn has_certificate(&self) -> bool {
+        self.config.tls.certificate.is_some()
+    }
+}
+
+fn failed(RpcError { code, message }: RpcError) -> CallError {
+    CallError::Failed(match Error::from_wire(code, message) {
+        // etcd cancels the calls that are running when it shuts down.
+        error if error.code() == Code::Canceled => {
+            Error::Other(Code::Unavailable, error.message().to_owned())
+        }
+        error => error,
+    })
+}
+
+fn with_fix(error: &RpcError) -> String {
+    let fix = match error.is_tls_failure() {
+        true => {
+            "--standby-trusted-ca-file must have the CA of the primary's certificate, and \
+                 --standby-cert-file a certificate that the primary accepts"
+        }
+        false => {
+            "--standby-of must have the client URLs of running members, with https if they use TLS"
+        }
+    };
+    format!("{}; {fix}", error.message)
+}
