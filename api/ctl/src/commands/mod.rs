@@ -46,6 +46,7 @@ mod revision;
 mod role;
 mod session;
 mod snapshot;
+#[cfg(feature = "native")]
 mod standby;
 #[cfg(test)]
 mod tests;
@@ -117,6 +118,7 @@ const SUBCOMMANDS: &[Command] = &[
     revision::COMMAND,
     role::COMMAND,
     snapshot::COMMAND,
+    #[cfg(feature = "native")]
     standby::COMMAND,
     txn::COMMAND,
     #[cfg(feature = "native")]
