@@ -14,20 +14,28 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
-use coracle_core::node::{Node, NodeConfig, StartError};
+use coracle_core::node::{Node, NodeConfig, StandbySetup, StartError};
 use coracle_core::platform::Platform;
 use coracle_core::platform::step::StepRuntime;
 use futures_util::future::BoxFuture;
 
 pub type StepNode = Node;
 
+pub type Starting = BoxFuture<'static, Result<Arc<StepNode>, StartError>>;
+
 /// See [`Node::start`].
+pub fn start(config: NodeConfig, platform: Arc<dyn Platform>) -> Starting {
+    start_with(config, platform, None)
+}
+
+/// See [`Node::start_with`].
 #[inline(never)]
-pub fn start(
+pub fn start_with(
     config: NodeConfig,
     platform: Arc<dyn Platform>,
-) -> BoxFuture<'static, Result<Arc<StepNode>, StartError>> {
-    Box::pin(Node::start::<StepRuntime>(config, platform))
+    standby: Option<StandbySetup>,
+) -> Starting {
+    Box::pin(Node::start_with::<StepRuntime>(config, platform, standby))
 }
 
 /// See [`Node::handle_peer`].

@@ -29,6 +29,18 @@ impl Inspector {
         events.pop().map(|it| it.event)
     }
 
+    /// Returns all changes made at `revision`; `None` if it is compacted or cannot be read.
+    pub fn peek_changes(&self, revision: i64) -> Option<Vec<Event>> {
+        let (mut events, mut next) = (Vec::new(), 0);
+        while let page = self.state.store.events_of(revision, next..u32::MAX).ok()?.ok()?
+            && let Some(last) = page.last()
+        {
+            next = last.sub + 1;
+            events.extend(page.into_iter().map(|it| it.event));
+        }
+        Some(events)
+    }
+
     pub fn has_user(&self, name: &str) -> bool {
         self.state.auth.user_roles(name).is_ok()
     }

@@ -6,6 +6,7 @@
 
 mod clock;
 mod disk;
+mod embedding;
 mod hang;
 mod identity;
 mod introspection;
@@ -44,6 +45,7 @@ use prost::Message;
 use self::clock::Clock;
 pub(crate) use self::clock::NORMAL_RATE;
 use self::disk::LabDisk;
+pub use self::embedding::StartNode;
 use self::hang::HeldJobs;
 pub use self::identity::INODE_PREFIX;
 use self::platform::LabPlatform;
@@ -96,6 +98,7 @@ pub struct NodeProcess {
     last_write: Option<LastWrite>,
     /// The revision for which `last_write` was read.
     last_write_revision: i64,
+    start_node: StartNode,
 }
 
 /// The state that the node's tasks share with the process.
@@ -226,6 +229,7 @@ impl NodeProcess {
             calls: OpenCalls::default(),
             last_write: None,
             last_write_revision: 0,
+            start_node: Arc::new(coracle_step_node::start),
         }
     }
 
@@ -326,7 +330,7 @@ impl NodeProcess {
     }
 
     /// Spawns a task for the node, if it is running.
-    fn spawn_node_task<F>(&self, task: impl FnOnce(Arc<LabNode>) -> F)
+    pub fn spawn_node_task<F>(&self, task: impl FnOnce(Arc<LabNode>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -364,9 +368,9 @@ impl NodeProcess {
             return;
         }
         self.setup = Some(setup);
-        let shared = self.shared.clone();
+        let (shared, start) = (self.shared.clone(), self.start_node.clone());
         self.executor.spawn(TASK_TAG, async move {
-            let reason = match start_or_repair(config, Arc::new(platform), &shared).await {
+            let reason = match start_or_repair(start, config, Arc::new(platform), &shared).await {
                 Ok(node) => {
                     shared.lock().node = Some(node.clone());
                     match node.stopped().await {
@@ -566,12 +570,13 @@ pub fn step_bytes(process: &mut NodeProcess, input: &[u8]) -> Result<Vec<u8>, St
 }
 
 async fn start_or_repair(
+    start: StartNode,
     config: NodeConfig,
     platform: Arc<LabPlatform>,
     shared: &SharedState,
 ) -> Result<Arc<LabNode>, StartError> {
     loop {
-        let started = coracle_step_node::start(config.clone(), platform.clone()).await;
+        let started = start(config.clone(), platform.clone()).await;
         let after = |error| {
             Repair::for_error::<StepRuntime>(error, config.clone(), platform.clone()).map(Arc::new)
         };
