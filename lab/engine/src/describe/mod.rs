@@ -168,6 +168,7 @@ fn describe_request(request: &Request) -> Message {
         Request::Report(_) => (MessageKind::Other, fields.add("asks for", "a report")),
         Request::HashKv(_) => (MessageKind::Other, fields.add("asks for", "a hash")),
         Request::MoveLeader(_) => (MessageKind::Other, fields.add("asks for", "another leader")),
+        Request::Standby(_) => (MessageKind::Other, fields.add("asks for", "a standby's state")),
     };
     message(kind, false, fields)
 }
