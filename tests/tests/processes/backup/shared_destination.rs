@@ -94,7 +94,8 @@ fn a_forced_copy_starts_its_own_generation_and_does_not_replace_an_idle_original
 #[tokio::test]
 async fn backup_files_are_private_and_tokens_and_alarms_are_not_restored() -> Result<()> {
     let backup = Backup::new()?;
-    let cluster = backup.start_cluster(1, &[])?;
+    // Otherwise the member would disarm the alarm, because it has space.
+    let cluster = backup.start_cluster(1, ServerKind::Coracle.no_self_healing_flags())?;
     let post =
         async |path, body| HttpClient::new(&cluster.client_address(0)).post(path, body).await;
     post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).await?;
