@@ -743,8 +743,9 @@ fn run_node(
             if let Some(own) = config.node.single_member_identity().filter(|_| peers.reject_peers) {
                 former_peers::fail_if_former_peer_connects(&listeners, own, wait).await?;
             }
+            let start = Node::start_with::<BatchingRuntime>(config.node, Arc::new(native), standby);
             let member = tokio::select! {
-                member = Node::start_with::<BatchingRuntime>(config.node, Arc::new(native), standby) => member?,
+                member = start => member?,
                 never = reject_peers(&listeners), if peers.reject_peers => match never {},
             };
             node = Some(member.clone());

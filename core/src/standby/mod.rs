@@ -40,7 +40,7 @@ use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{AuthCommand, LeaseRecord, StandbyRecord};
 use crate::api::etcdserverpb::AlarmType;
-use crate::backend::{Backend, Bucket};
+use crate::backend::{Backend, Bucket, Contents};
 use crate::cluster::{Alarms, Members};
 use crate::error::{Code, Error, Fatal};
 use crate::notify::{Broadcast, Changed};
@@ -88,10 +88,7 @@ impl StandbyState {
 
     /// Reads the record again, after a Raft snapshot has replaced the backend and the alarms.
     pub(crate) fn reload(&self) -> Result<(), Fatal> {
-        let stored = self.backend.get(Bucket::Meta, RECORD_KEY)?.unwrap_or_default();
-        let record = StandbyRecord::decode(stored)
-            .map_err(|error| Fatal::Backend(format!("the stored record of a standby: {error}")))?;
-        self.publish(record);
+        self.publish(stored_record(&*self.backend)?);
         self.find_fence();
         self.wake_waiters();
         Ok(())
@@ -169,6 +166,12 @@ impl StandbyState {
     pub(crate) fn wake_waiters(&self) {
         self.waiters.wake_all();
     }
+}
+
+/// The record in a backend, which is the default one if the cluster has never been a standby.
+pub fn stored_record(backend: &impl Contents) -> Result<StandbyRecord, Fatal> {
+    StandbyRecord::decode(backend.get(Bucket::Meta, RECORD_KEY)?.unwrap_or_default())
+        .map_err(|error| Fatal::Backend(format!("the stored record of a standby: {error}")))
 }
 
 impl StandbyRecord {

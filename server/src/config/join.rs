@@ -112,7 +112,8 @@ fn tls(values: &FlagValues) -> Result<Tls, String> {
 fn credentials(values: &FlagValues) -> Result<Option<Credentials>, String> {
     let user = |name: &str, password: &str| Credentials::User(name.into(), password.into());
     match (values.get("join-user"), values.get("join-password")) {
-        ("", "") => Ok(PasswordFile::from_flag(values, "root-password-file")?.map(|it| user("root", &it.at_start))),
+        ("", "") => Ok(PasswordFile::from_flag(values, "root-password-file")?
+            .map(|it| user("root", &it.at_start))),
         ("", _) => Err("--join-password needs --join-user".to_owned()),
         (both, "") => match both.split_once(':') {
             Some((name, password)) => Ok(Some(user(name, password))),

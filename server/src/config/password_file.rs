@@ -10,7 +10,7 @@ use super::sources::FlagValues;
 /// A file with one password.
 #[derive(Clone, PartialEq)]
 pub struct PasswordFile {
-    flag: &'static str,
+    pub(crate) flag: &'static str,
     pub path: PathBuf,
     /// The password that the file had when the settings were read.
     pub at_start: String,

@@ -22,6 +22,13 @@ pub(super) fn read(values: &FlagValues) -> Result<Option<StandbyConfig>, String>
     if endpoints.is_empty() {
         return Ok(None);
     }
+    if let Some(url) =
+        values.get("join").split(',').find(|url| endpoints.iter().any(|it| it == url))
+    {
+        return Err(format!(
+            "--join and --standby-of both have {url}; give --join only the standby's own members"
+        ));
+    }
     let given = |name| values.non_empty(name).map(str::to_owned);
     let tls = Tls {
         certificate: given("standby-cert-file"),
@@ -35,7 +42,8 @@ pub(super) fn read(values: &FlagValues) -> Result<Option<StandbyConfig>, String>
             "--standby-cert-file and --standby-key-file need each other; set both".to_owned()
         );
     }
-    if let Some(plain) = endpoints.iter().find(|url| !url.starts_with("https:") && !url.starts_with("unixs:"))
+    if let Some(plain) =
+        endpoints.iter().find(|url| !url.starts_with("https:") && !url.starts_with("unixs:"))
         && (tls.certificate.is_some() || tls.trusted_ca.is_some())
     {
         return Err(format!(

@@ -192,9 +192,9 @@ impl CallTimer {
         let phases = recorder.map(|it| {
             it.estimate_phases(&finished, self.started_at, self.receive_time, self.processing_time)
         });
-        // Lock and Campaign wait for other clients by design, so they are not added to the list of
-        // slow calls.
-        if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
+        // These calls wait for other clients by design, so they are not added to the list of slow
+        // calls.
+        if !["/Lock", "/Campaign", "Standby/Control"].iter().any(|it| self.path.ends_with(it)) {
             self.log.calls.lock().add(SlowRequest {
                 at_ms: now(),
                 // Rounded up, so that the longest call is never below a percentile.

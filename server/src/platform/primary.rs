@@ -112,7 +112,7 @@ fn with_fix(error: &RpcError) -> String {
     let fix = match error.is_tls_failure() {
         true => {
             "--standby-trusted-ca-file must have the CA of the primary's certificate, and \
-                 --standby-cert-file a certificate that the primary accepts"
+             --standby-cert-file a certificate that the primary accepts"
         }
         false => {
             "--standby-of must have the client URLs of running members, with https if they use TLS"

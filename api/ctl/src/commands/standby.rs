@@ -257,8 +257,14 @@ async fn switchover(context: &Context<'_>) -> Result<(), Failure> {
         context.print(&format!("Writes were held for {pause}."));
     }
     context.print(match response.status.primary_version.starts_with("etcd") {
-        true => "The former primary is fenced, but still answers reads. Stop it, and then run `coracle ctl standby stop-fencing`.",
-        false => "The former primary is fenced. With --standby-of, it becomes this cluster's standby.",
+        true => {
+            "The former primary is fenced, but still answers reads. Stop it, and then run \
+                 `coracle ctl standby stop-fencing`."
+        }
+        false => {
+            "The former primary is fenced. With --standby-of, it becomes this cluster's \
+                  standby."
+        }
     });
     Ok(())
 }
@@ -288,7 +294,10 @@ async fn failover(context: &Context<'_>) -> Result<(), Failure> {
         ),
     });
     context.print(&match former_revision > revision {
-        true => format!("Later writes at the former primary are lost: at least up to revision {former_revision}."),
+        true => format!(
+            "Later writes at the former primary are lost: at least up to revision \
+             {former_revision}."
+        ),
         false => "Any later writes at the former primary are lost.".to_owned(),
     });
     context.print("It is fenced if it returns, until you run `coracle ctl standby stop-fencing`.");

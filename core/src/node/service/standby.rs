@@ -13,7 +13,7 @@ use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
 use crate::node::request_path::router::{NO_PRIMARY_PROBLEM, Router};
-use crate::standby::StandbyRole;
+use crate::standby::{Fencing, StandbyRole};
 
 pub(in crate::node) struct StandbyService {
     router: Arc<Router>,
@@ -42,7 +42,8 @@ impl StandbyService {
         match self.router.link() {
             Ok(link) => link.describe(&mut status),
             Err(_) if self.router.is_standby() => status.problem = NO_PRIMARY_PROBLEM.to_owned(),
-            Err(_) => {}
+            // Only a member with `--standby-of` keeps the former primary fenced.
+            Err(_) => status.promotion.iter_mut().for_each(|it| it.set_fencing(Fencing::Ended)),
         }
         status
     }
@@ -64,6 +65,10 @@ impl StandbyService {
         if self.router.standby.role() == StandbyRole::None {
             let text = "this cluster is no standby; pass the standby's members to --endpoints";
             return Err(Error::Other(Code::FailedPrecondition, text.to_owned()));
+        }
+        if !self.router.is_standby() && self.router.link().is_err() {
+            let status = self.status();
+            return Ok(StandbyControlResponse { status, was_done: true, ..<_>::default() });
         }
         self.router.link()?.clone().control(request).await
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::client::{Endpoint, Failure, path};
 use super::context::{Context, POLL_INTERVAL, Problem};
 use super::files;
+use super::probe::Member;
 use crate::api::authpb::{Role, User};
 use crate::api::coraclepb::standby_command::Step;
 use crate::api::coraclepb::{AccountChanges, PrimaryAuth};
@@ -69,6 +70,9 @@ pub(super) async fn copy(
             None => AccountChanges::new(&record, auth, own),
             Some(changes) => changes,
         };
+        // The session may still be applying what it had received before the primary was replaced.
+        let known = context.known_history();
+        Member::probe(endpoint).await?.check(context, &known).await?;
         let changes = AccountChanges { logged_out: logged_out.clone(), ..changes };
         match context.propose(term, Step::Accounts(changes)).await {
             Err(Problem::Restart(_)) => {}

@@ -290,6 +290,12 @@ impl Context {
             awaited => awaited.filter(|it| it.revision > status.revision).map(|it| it.at),
         };
         status.lag_millis = missing_since.map_or(0, |at| self.clock.since(at).as_millis() as u64);
+        if progress.primary_revision == 0 {
+            // The member has not heard of the primary since it started.
+            let received = self.state.timeline.time_of(status.revision).ok().and_then(Result::ok);
+            let age = received.map_or(0, |at| self.platform.unix_millis().saturating_sub(at));
+            status.lag_millis = status.lag_millis.max(age);
+        }
         if status.problem.is_empty() {
             status.problem = match has_leader {
                 true => progress.problem.clone(),

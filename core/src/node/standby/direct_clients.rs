@@ -141,8 +141,8 @@ async fn observe_until(
     }
     if undecided > 0 {
         findings.warnings.push(format!(
-            "the next renewal of {undecided} leases was not due during the observation, so their \
-             holders may use the primary directly; a longer --observe would show that"
+            "some leases ({undecided} in all) were not due for renewal during the observation, so \
+             their holders may use the primary directly; a longer --observe would show that"
         ));
     }
     Ok(findings)

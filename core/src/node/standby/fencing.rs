@@ -55,7 +55,8 @@ async fn round(context: &Context, term: u64) -> Result<(), Problem> {
     }
     Err(match first_problem {
         Some(Problem::Diverged(stop)) => Problem::Retry(format!(
-            "the cluster at the former primary's address has another history ({}), and is not fenced",
+            "the cluster at the former primary's address has another history ({}), and is not \
+             fenced",
             stop.detail
         )),
         other => other.unwrap_or(Problem::Restart("there is no endpoint")),

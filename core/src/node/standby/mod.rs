@@ -9,7 +9,7 @@
 //! | `stream`, `seeding` | a session | copies revisions from a watch, or from a snapshot |
 //! | `leases`, `accounts`, `verify` | a session | copies leases and users; compares hashes |
 //! | `switchover`, `failover`, `fencing` | the leader | promotes the standby; fences the primary |
-//! | `probe`, `client`, `files` | any | reads a member of the primary; makes calls; snapshot files |
+//! | `probe`, `client`, `files` | any | reads a primary's member; makes calls; snapshot files |
 
 mod accounts;
 mod client;

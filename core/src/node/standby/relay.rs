@@ -195,8 +195,10 @@ impl Relay {
         let response = self.with_timeout(self.query(path, request)).await;
         if let (LeaseCall::KeepAlive { id }, Ok(Some(response))) = (call, &response) {
             forwarded::check_header(&self.context, 0, response.clone())?;
-            if forwarded::is_renewed(response.clone()) {
-                self.context.forwarded.lock().record_renewal(id, self.context.clock.now());
+            match forwarded::is_renewed(response.clone()) {
+                true => self.context.forwarded.lock().record_renewal(id, self.context.clock.now()),
+                // A wiped primary knows no lease either. Only a linearizable read gives it away.
+                false => self.linearize(0).await?,
             }
         }
         response
@@ -274,9 +276,8 @@ impl Relay {
                 continue;
             }
             let (before, regrants) = (context.revision(), context.record().regrants);
-            let endpoint =
-                self.endpoint().with_timeout(context.config.request_timeout() - RETRY_DELAY);
-            let failure = match endpoint.call_encoded(call.path, call.request.clone()).await {
+            let endpoint = self.endpoint();
+            let failure = match call.send(context, endpoint.index).await {
                 Ok(response) => {
                     let (reply, effect) =
                         forwarded::read_reply(context, request, before, response)?;
@@ -310,8 +311,8 @@ impl Relay {
         if let CommandRequest::Auth(AuthCommand { request: Some(AuthRequest::Enable(_)) }) = request
             && !context.client.has_credentials()
         {
-            let text = "authentication would lock this standby out of its primary; first restart it \
-                        with --standby-user and --standby-password-file";
+            let text = "authentication would lock this standby out of its primary; first restart \
+                        it with --standby-user and --standby-password-file";
             return Err(Error::Other(Code::FailedPrecondition, text.to_owned()));
         }
         // Another member may have just changed the permissions.
@@ -368,7 +369,7 @@ impl Relay {
         let context = &self.context;
         while control::sync_accounts(context, logged_out.clone()).await.is_err() {
             if context.is_promoted() {
-                // A fence does not stop changes of users, so this one may have missed the switchover.
+                // A fence does not stop changes of users, so the switchover may have missed it.
                 let copied = context.record().auth;
                 let current = accounts::read_status(self.endpoint()).await;
                 return current.map(|current| Some(current) == copied).map_err(unavailable);

@@ -121,7 +121,7 @@ async fn check_primary(
 ) -> Result<(), Problem> {
     let (state, status) = (&context.state, &member.status);
     let is_full = |size: i64, quota: i64| quota > 0 && size > quota / 100 * FULL_PERCENT;
-    // Before 3.6, etcd does not report its quota. A larger database shows that it is not the default.
+    // Before 3.6, etcd does not report its quota. A larger database rules out the default.
     let assumed = if status.db_size <= DEFAULT_QUOTA_BYTES { DEFAULT_QUOTA_BYTES } else { 0 };
     let quota = if status.db_size_quota == 0 { assumed } else { status.db_size_quota };
     if is_full(status.db_size, quota) || status.errors.iter().any(|it| it.contains("NOSPACE")) {

@@ -20,6 +20,7 @@ use coracle_core::platform::Disk;
 use coracle_core::raft::storage::stopped::recover;
 use coracle_core::recovery::stored_marks;
 use coracle_core::snapshot::{Export, ExportStep};
+use coracle_core::standby::stored_record;
 use coracle_ctl::args::ParsedArgs;
 
 use super::data_dir::{DataDir, rename, write_file};
@@ -29,6 +30,8 @@ use super::{Failure, maintain, takeover};
 const NO_DATA_ERROR: &str = "the member has no data yet; remove the directory, and start etcd";
 const PENDING_RECOVERY_ERROR: &str = "the member was recovered, and its revision has not been \
     raised yet; start the cluster until the member serves clients";
+const STANDBY_ERROR: &str = "the member belongs to a standby, and etcd would accept writes beside \
+    its primary; first run `coracle ctl standby switchover` or `failover`";
 
 pub(super) fn to_etcd(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = parsed.text("data-dir");
@@ -108,6 +111,9 @@ impl EtcdFiles {
         }
         if !stored_marks(&state.view)?.is_empty() {
             return Err(Failure::error(PENDING_RECOVERY_ERROR));
+        }
+        if stored_record(&state.view)?.role().is_standby() {
+            return Err(Failure::error(STANDBY_ERROR));
         }
         let members = || state.members.iter();
         let voters = members().filter(|member| !member.is_learner).map(|member| member.id);

@@ -1,9 +1,13 @@
 //! Translates between this cluster's commands and the primary's calls.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use prost::Message;
 
-use super::unavailable;
+use super::{RETRY_DELAY, unavailable};
 use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{AuthCommand, GrantedLease};
@@ -12,7 +16,7 @@ use crate::api::etcdserverpb::response_op::Response;
 use crate::api::reply::{Reply, Revocation};
 use crate::error::Error;
 use crate::node::request_path::router::decode_response;
-use crate::node::standby::client::path;
+use crate::node::standby::client::{Failure, path};
 use crate::node::standby::context::Context;
 use crate::standby::read_only_error;
 
@@ -66,6 +70,39 @@ impl Forwarded {
             },
             _ => Err(read_only_error()),
         }
+    }
+
+    /// Calls the endpoint with this index.
+    pub(super) async fn send(&self, context: &Arc<Context>, index: usize) -> CallResult {
+        let (shared, path, request) = (context.clone(), self.path, self.request.clone());
+        let call = async move {
+            let timeout = shared.config.request_timeout() - RETRY_DELAY;
+            shared.client.at(index).with_timeout(timeout).call_encoded(path, request).await
+        };
+        let mut sent = SentWrite { context, call: Some(call.boxed()) };
+        let result = sent.call.as_mut().expect("it was just set").await;
+        sent.call = None;
+        result
+    }
+}
+
+type CallResult = Result<Bytes, Failure>;
+
+/// Awaits the response to a write even if its client has given up. Otherwise a switchover would
+/// take its revision for that of a direct client.
+struct SentWrite<'a> {
+    context: &'a Arc<Context>,
+    call: Option<BoxFuture<'static, CallResult>>,
+}
+
+impl Drop for SentWrite<'_> {
+    fn drop(&mut self) {
+        let Some(call) = self.call.take() else { return };
+        self.context.spawner.spawn_on(self.context, |context| async move {
+            if let Ok(Ok(revision)) = call.await.map(|it| check_header(&context, 0, it)) {
+                context.forwarded.lock().record_write(revision, context.clock.now());
+            }
+        });
     }
 }
 

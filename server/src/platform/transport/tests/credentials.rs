@@ -48,7 +48,8 @@ async fn start_acceptor(key: Option<HeldKey>, has_certificates: bool) -> PeerTar
 
 fn dialler(key: Option<HeldKey>, password: Option<&str>) -> TcpTransport {
     let transport = transport(CLUSTER_ID);
-    let root_password = password.map(|it| PasswordFile { path: "".into(), at_start: it.into() });
+    let root_password =
+        password.map(|it| PasswordFile { flag: "", path: "".into(), at_start: it.into() });
     transport.auth().configure(PeerAuthSettings { has_certificates: false, root_password });
     transport.auth().update_key(|own| *own = key);
     transport
