@@ -36,7 +36,13 @@ export async function elect(urls, wanted) {
     await clients[leader].call("/v3/maintenance/transfer-leadership", { targetID: ids[wanted] });
     return false;
   };
-  await eventually(() => isElected().catch(() => false));
+  let cause;
+  const remember = (error) => {
+    cause = error;
+  };
+  await eventually(() => isElected().catch(remember)).catch(() => {
+    throw new Error(`${urls} elected no leader`, { cause });
+  });
 }
 
 export class Cluster {

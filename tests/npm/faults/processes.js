@@ -1,5 +1,6 @@
 // Starts members of Coracle or etcd on 127.0.0.1. They end with this process.
 import { spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import net from "node:net";
@@ -17,14 +18,15 @@ process.on("exit", () => {
   rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
 });
 
-const taken = new Set();
-/** A port below those that the kernel gives to connections, so that a restart finds it free. */
+/** A port below those that the kernel gives to connections, so that a restart finds it free. The
+ * UDP port of the same number reserves it against other tests until this process ends. */
 export async function freePort() {
   for (;;) {
     const port = 5000 + Math.floor(Math.random() * 5000);
     // `fetch` refuses some ports in these ranges.
-    if (taken.has(port) || port < 5100 || (port >= 6000 && port < 6700)) continue;
-    taken.add(port);
+    if (port < 5100 || (port >= 6000 && port < 6700)) continue;
+    const reservation = createSocket("udp4").unref().bind(port, "127.0.0.1");
+    if (!(await once(reservation, "listening").catch(() => false))) continue;
     const server = net.createServer().listen(port, "127.0.0.1");
     if (!(await once(server, "listening").catch(() => false))) continue;
     await once(server.close(), "close");
@@ -40,6 +42,7 @@ export function startMember(kind, flags) {
   words.push(...Object.entries(all).map(([flag, value]) => `--${flag}=${value}`));
   const child = spawn(variable(name), words, { stdio: ["ignore", "ignore", "inherit"], env: {} });
   children.add(child.on("exit", () => children.delete(child)));
+  child.on("exit", (code) => code === null || console.error(`${words} exited with ${code}`));
   return child;
 }
 
