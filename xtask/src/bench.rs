@@ -59,6 +59,9 @@ pub(crate) struct Options {
     /// Measure latency while 100,000 watchers are rechecked after a role change instead.
     #[arg(long, group = "part")]
     recheck: bool,
+    /// Measure a standby of etcd, and a switchover to it, instead. Takes ten minutes.
+    #[arg(long, group = "part")]
+    standby: bool,
     /// Compare only the server's CPU time per operation under h2load; write no report.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -111,6 +114,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.backup => "backup",
         _ if options.audit => "audit",
         _ if options.recheck => "recheck",
+        _ if options.standby => "standby",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",

@@ -94,6 +94,18 @@ impl Programs {
         Programs { coracle, ..self.clone() }
     }
 
+    /// This system's client: `etcdctl`, from etcd's directory, or `coracle ctl`.
+    pub(crate) fn ctl_command(&self, system: System) -> Command {
+        match system {
+            System::Etcd => Command::new(self.etcd.with_file_name("etcdctl")),
+            System::Coracle => {
+                let mut command = Command::new(&self.coracle);
+                command.arg("ctl");
+                command
+            }
+        }
+    }
+
     /// This system's offline utility: `etcdutl`, from etcd's directory, or `coracle utl`.
     pub(crate) fn utl_command(&self, system: System) -> Command {
         match system {
@@ -333,6 +345,17 @@ impl Cluster {
         }
         self.pids.set(self.process_ids());
         self.wait_until_ready()
+    }
+
+    /// Stops etcd, and starts Coracle on its data directories.
+    pub(crate) fn migrate_to_coracle(&mut self) -> Result<()> {
+        self.stop_all(Signal::TERM)?;
+        self.system = System::Coracle;
+        for member in &mut self.members {
+            member.kind = ServerKind::Coracle;
+            member.program = Some(self.programs.coracle.clone());
+        }
+        self.start_all()
     }
 
     /// Sends a signal to one member.

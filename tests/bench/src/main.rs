@@ -12,6 +12,7 @@
 //! | `coracle-bench capacity` | measures compaction and catch-up of large Kubernetes clusters |
 //! | `coracle-bench audit` | measures the overhead of the audit log |
 //! | `coracle-bench recheck` | measures latency while watchers' permissions are rechecked |
+//! | `coracle-bench standby` | measures a standby of etcd: lag, cost, latency and switchover |
 //! | `coracle-bench load` | runs one workload against the endpoints of any server |
 //! | `coracle-bench compare` | runs the same workloads on both servers, and writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -55,6 +56,7 @@ mod recheck;
 mod report;
 mod scale;
 mod schedule;
+mod standby;
 mod summary;
 mod watch;
 mod work;
@@ -97,6 +99,8 @@ enum Command {
     Audit(audit::Options),
     /// Measure latency while 100,000 watchers are rechecked after a role change.
     Recheck(recheck::Options),
+    /// Measure a standby of etcd, and a switchover to it.
+    Standby(standby::Options),
     /// Run one workload against running members.
     Load(load::Options),
     /// Run the same workloads on Coracle and etcd and write a report.
@@ -123,6 +127,7 @@ fn main() -> ExitCode {
         Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Audit(options) => audit::main(&options),
         Command::Recheck(options) => recheck::main(&options),
+        Command::Standby(options) => standby::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options),
         Command::H2load(options) => h2load::main(&options),

@@ -13,7 +13,7 @@ mod front;
 pub(crate) mod growth;
 mod loads;
 mod maintenance;
-mod objects;
+pub(crate) mod objects;
 mod store;
 mod store_pair;
 pub(crate) mod table;
