@@ -15,7 +15,7 @@ from machine import SHARED, Machine
 from support import LIMIT_SECONDS, Failed, eventually
 
 # The manual tells the operator to wait for these commands, or to repeat them.
-AWAITED = ["endpoint health", "ctl member ", "backup list"]
+AWAITED = ["endpoint health", "ctl member ", "backup list", "standby status"]
 # What `coracle restore` prints for the other members.
 PRINTED = r"On (?P<names>.*) run this:\n +(?P<command>coracle restore .*)"
 # Carries the variables of the operator's shell from one block to the next.

@@ -15,7 +15,7 @@ use crate::setup::Prerequisite;
 use crate::{paths, setup};
 
 /// The tests under systemd, and their names for `unittest`.
-const SYSTEMD_TESTS: [(&str, &str); 12] = [
+const SYSTEMD_TESTS: [(&str, &str); 13] = [
     ("machines::manual", "test_manual"),
     ("machines::service", "test_service"),
     ("machines::move_from_debians_etcd", "test_move.DebianTest"),
@@ -25,6 +25,7 @@ const SYSTEMD_TESTS: [(&str, &str); 12] = [
     ("machines::long::way_back", "test_switch.WayBackTest"),
     ("machines::long::reboots", "test_reboots"),
     ("machines::long::recovery", "test_recovery"),
+    ("machines::long::standby", "test_standby"),
     ("machines::long::units", "test_units"),
     ("machines::long::certificates_and_addresses", "test_maintenance"),
     (UPGRADE_TEST, "test_upgrade"),
