@@ -9,7 +9,7 @@
 //! the generated clients, [`raw`] makes calls that they cannot make, [`http`] is a simple HTTP
 //! client, and [`side_by_side`] uses it to compare etcd and Coracle. [`edge`] runs a store in
 //! Durable Objects, [`etcd3gw`] runs the tests of a Python client, and [`released`] contains data
-//! that released versions have written.
+//! that released versions have written. [`standby`] starts a standby of another cluster.
 //!
 //! Tests start servers with [`member`] and clients with [`commands`], wait with [`wait`], and take
 //! their sizes and seeds from [`scale`].
@@ -30,6 +30,7 @@ pub mod raw;
 pub mod released;
 pub mod scale;
 pub mod side_by_side;
+pub mod standby;
 pub mod tls;
 pub mod transcript;
 pub mod visible_state;

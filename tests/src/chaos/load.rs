@@ -71,15 +71,21 @@ impl Load {
     /// # Errors
     /// Fails if the runtime cannot be started.
     pub fn start(cluster: &Cluster, options: LoadOptions) -> Result<Load> {
+        Load::start_on_all(&[cluster], options)
+    }
+
+    /// Like [`Load::start`], for clusters with one history. Their members are numbered in order.
+    pub fn start_on_all(clusters: &[&Cluster], options: LoadOptions) -> Result<Load> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
             .build()
             .context("the clients' runtime")?;
-        let endpoints: Vec<_> = (0..cluster.size()).map(|index| cluster.endpoint(index)).collect();
+        let members = clusters.iter().flat_map(|it| (0..it.size()).map(|index| it.endpoint(index)));
+        let endpoints = Vec::from_iter(members);
         let mut load = Load {
             runtime,
-            recorder: Arc::new(Recorder::new(cluster.size())),
+            recorder: Arc::new(Recorder::new(endpoints.len())),
             endpoints: Arc::new(endpoints),
             stop: Arc::default(),
             clients: Vec::new(),

@@ -30,6 +30,7 @@ pub mod ranges;
 pub mod rng;
 pub mod scenarios;
 pub mod server;
+pub mod subject;
 pub mod watch;
 
 use std::collections::VecDeque;
@@ -53,6 +54,7 @@ use normalise::normalise;
 use operation::{Operation, Outcome};
 use rng::Rng;
 use server::Server;
+use subject::Subject;
 
 /// Flags of the servers in a sequence. The long election timeout raises the minimum TTL of a lease
 /// to 8 s, so that no lease expires between two operations.
@@ -88,7 +90,7 @@ pub enum Protocol {
 /// # Errors
 /// At the first difference between etcd and `subject`, with everything that is needed to reproduce
 /// it.
-pub fn run_sequence(subject: ServerKind, seed: u64, operations: usize) -> Result<Coverage> {
+pub fn run_sequence(subject: Subject, seed: u64, operations: usize) -> Result<Coverage> {
     let mut generator = MixedGenerator::new(seed);
     let mut left = operations;
     let protocols = Some(Rng::new(seed.rotate_left(32)));
@@ -105,11 +107,7 @@ pub fn run_sequence(subject: ServerKind, seed: u64, operations: usize) -> Result
 ///
 /// # Errors
 /// Like [`run_sequence`].
-pub fn run_scenario(
-    subject: ServerKind,
-    name: &str,
-    operations: Vec<Operation>,
-) -> Result<Coverage> {
+pub fn run_scenario(subject: Subject, name: &str, operations: Vec<Operation>) -> Result<Coverage> {
     let mut operations = operations.into_iter();
     compare(subject, None, name, false, |_| operations.next())
 }
@@ -117,7 +115,7 @@ pub fn run_scenario(
 /// Executes the operations that `next` generates on two fresh servers. If `protocols` is set, it
 /// randomly selects operations to send as JSON.
 fn compare(
-    subject: ServerKind,
+    subject: Subject,
     protocol_rng: Option<Rng>,
     name: &str,
     hashes_comparable: bool,
@@ -125,15 +123,16 @@ fn compare(
 ) -> Result<Coverage> {
     let (reference, subject_cluster) = thread::scope(|scope| {
         let reference = scope.spawn(|| Cluster::start_with(ServerKind::Etcd, 1, &FLAGS));
-        let subject = Cluster::start_with(subject, 1, &FLAGS);
+        let subject = subject.start(&FLAGS);
         (reference.join().expect("starting a cluster does not panic"), subject)
     });
-    let (reference, subject_cluster) = (reference?, subject_cluster?);
+    let (reference, running) = (reference?, subject_cluster?);
+    let subject_cluster = &running.cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let mut comparison = Comparison {
             reference: Server::connect("etcd", &reference, STREAMS + 1).await?,
-            subject: Server::connect("the subject", &subject_cluster, STREAMS + 1).await?,
+            subject: Server::connect("the subject", subject_cluster, STREAMS + 1).await?,
             subject_kind: subject,
             model: Model::new(),
             event_log: EventLog::new(),
@@ -154,7 +153,7 @@ fn compare(
 struct Comparison {
     reference: Server,
     subject: Server,
-    subject_kind: ServerKind,
+    subject_kind: Subject,
     model: Model,
     event_log: EventLog,
     coverage: Coverage,
@@ -190,7 +189,16 @@ impl Comparison {
         let in_json = self.protocol_rng.as_mut().is_some_and(|rng| rng.percent(JSON_PERCENT));
         let protocol = if in_json { Protocol::Json } else { Protocol::Grpc };
         let known = documented::response(&operation, self.model.revision);
-        if known.is_some() && self.subject_kind == ServerKind::Etcd {
+        if known.is_some() && self.subject_kind == Subject::Etcd {
+            return Ok(());
+        }
+        // A standby's alarms are its own, and do not stop the writes that it forwards.
+        let effect = match &operation {
+            Operation::Line { equivalent, .. } => equivalent,
+            operation => operation,
+        };
+        if matches!(effect, Operation::Alarm { .. }) && self.subject_kind == Subject::StandbyOfEtcd
+        {
             return Ok(());
         }
         let (mut expected, mut actual) = match known {

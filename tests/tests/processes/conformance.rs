@@ -8,14 +8,15 @@
 //! | `CORACLE_PARALLEL=n` | number of sequences that run at the same time |
 //! | `CORACLE_KEEP_GOING=1` | continues after a mismatch and lists all mismatches |
 //! | `CORACLE_SUBJECT=etcd` | compares etcd with itself, which checks the test |
+//! | `CORACLE_SUBJECT=standby` | compares etcd with a standby of another etcd |
 
 use std::env;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::ServerKind;
 use coracle_tests::conformance::coverage::Coverage;
 use coracle_tests::conformance::operation::Operation;
+use coracle_tests::conformance::subject::Subject;
 use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
 use coracle_tests::scale::FIXED_SEED;
 use coracle_tests::scale::{env_number, is_long, seed};
@@ -84,10 +85,11 @@ const HASHES_PER_MISMATCH: u64 = 10;
 /// The lowest percentage of operations that must succeed.
 const SUCCESS_PERCENT_MIN: u64 = 60;
 
-fn server_under_test() -> ServerKind {
+fn server_under_test() -> Subject {
     match env::var("CORACLE_SUBJECT").as_deref() {
-        Ok("etcd") => ServerKind::Etcd,
-        _ => ServerKind::Coracle,
+        Ok("etcd") => Subject::Etcd,
+        Ok("standby") => Subject::StandbyOfEtcd,
+        _ => Subject::Coracle,
     }
 }
 
@@ -95,12 +97,21 @@ fn server_under_test() -> ServerKind {
 #[test]
 #[ignore = "needs etcd"]
 fn same_responses_as_etcd() -> Result<()> {
-    let seed = seed()?;
-    compare_sequences(
-        &[seed, seed + 1],
-        if is_long() { LONG_RUN_OPERATIONS } else { DEFAULT_RUN_OPERATIONS },
-    )
-    .map(drop)
+    compare_two_sequences(server_under_test())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn same_responses_through_a_standby_of_etcd() -> Result<()> {
+    compare_two_sequences(Subject::StandbyOfEtcd)?;
+    let operations = scenarios::lease_expiry();
+    run_scenario(Subject::StandbyOfEtcd, "lease expiry", operations).map(drop)
+}
+
+fn compare_two_sequences(subject: Subject) -> Result<()> {
+    let (seed, length) =
+        (seed()?, if is_long() { LONG_RUN_OPERATIONS } else { DEFAULT_RUN_OPERATIONS });
+    compare_sequences(subject, &[seed, seed + 1], length).map(drop)
 }
 
 /// Compares the responses to the operations of a scenario.
@@ -122,11 +133,11 @@ fn lease_04_expiry() {
     scenario("lease expiry", scenarios::lease_expiry());
 }
 
-fn compare_sequences(seeds: &[u64], operations: usize) -> Result<Coverage> {
+fn compare_sequences(subject: Subject, seeds: &[u64], operations: usize) -> Result<Coverage> {
     let operations = env_number("CORACLE_OPS")?.map_or(operations, |count| count as usize);
     println!("seeds {seeds:?}, CORACLE_OPS={operations}");
     let start = Instant::now();
-    let coverage = run_sequences(seeds, operations)?;
+    let coverage = run_sequences(subject, seeds, operations)?;
     println!("{coverage}in {:.1?}", start.elapsed());
     ensure!(
         coverage.success_percent() >= SUCCESS_PERCENT_MIN,
@@ -142,8 +153,7 @@ fn compare_sequences(seeds: &[u64], operations: usize) -> Result<Coverage> {
     Ok(coverage)
 }
 
-fn run_sequences(seeds: &[u64], operations: usize) -> Result<Coverage> {
-    let subject = server_under_test();
+fn run_sequences(subject: Subject, seeds: &[u64], operations: usize) -> Result<Coverage> {
     let parallel =
         env_number("CORACLE_PARALLEL")?.map_or(PARALLEL_SEQUENCES, |count| count as usize);
     let mut total = Coverage::default();
@@ -212,7 +222,7 @@ mod long {
     fn run_shard(index: u64) -> Result<()> {
         let first = FIXED_SEED + index * SEQUENCES_PER_SHARD;
         let seeds = Vec::from_iter(first..first + SEQUENCES_PER_SHARD);
-        ensure_full_coverage(&compare_sequences(&seeds, LONG_RUN_OPERATIONS)?)
+        ensure_full_coverage(&compare_sequences(server_under_test(), &seeds, LONG_RUN_OPERATIONS)?)
     }
 
     #[test]

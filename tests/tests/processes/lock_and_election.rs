@@ -7,8 +7,9 @@ use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use coracle_core::api::v3electionpb::*;
 use coracle_core::api::v3lockpb::*;
-use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::cluster::Cluster;
 use coracle_tests::commands;
+use coracle_tests::conformance::subject::Subject;
 use coracle_tests::grpc::{ElectionClient, KvClient, LeaseClient, LockClient};
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::RawClient;
@@ -18,14 +19,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 use tonic::transport::Channel;
 
-/// Runs `test` against a one-member cluster of etcd, and then of Coracle.
-fn on_both_servers(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
-    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
-        let cluster = Cluster::start(kind, 1).expect("a cluster starts");
+/// Runs `test` against one member of etcd, of Coracle, and of a standby of etcd.
+fn on_each_server(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
+    for kind in [Subject::Etcd, Subject::Coracle, Subject::StandbyOfEtcd] {
+        let running = kind.start(&[]).expect("a cluster starts");
+        let cluster = &running.cluster;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let outcome = runtime.expect("a runtime").block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
-            test(&cluster, client).await
+            test(cluster, client).await
         });
         if let Err(error) = outcome {
             panic!("{kind:?}: {error:#}");
@@ -70,7 +72,7 @@ fn lock_request(lease: i64) -> LockRequest {
 #[test]
 #[ignore = "needs etcd"]
 fn lk_01_sessions_acquire_a_lock_in_fifo_order() {
-    on_both_servers(async |_, client| {
+    on_each_server(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let (one, two, three) = (
@@ -110,7 +112,7 @@ fn lk_01_sessions_acquire_a_lock_in_fifo_order() {
 #[test]
 #[ignore = "needs etcd"]
 fn el_02_a_cancelled_campaign_leaves_the_queue() {
-    on_both_servers(async |_, client| {
+    on_each_server(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let mut elections = ElectionClient::new(channel.clone());
@@ -142,7 +144,7 @@ fn el_02_a_cancelled_campaign_leaves_the_queue() {
 #[test]
 #[ignore = "needs etcd"]
 fn lk_01_a_waiter_fails_when_its_session_expires() {
-    on_both_servers(async |_, client| {
+    on_each_server(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let (one, two) = (grant_lease(&channel).await?, grant_lease(&channel).await?);
@@ -166,7 +168,7 @@ fn lk_01_a_waiter_fails_when_its_session_expires() {
 #[test]
 #[ignore = "needs etcd"]
 fn lk_01_el_01_waiters_get_unavailable_when_their_member_stops() {
-    on_both_servers(async |cluster, client| {
+    on_each_server(async |cluster, client| {
         let channel = client.channel();
         let (one, two) = (grant_lease(&channel).await?, grant_lease(&channel).await?);
         let mut locks = LockClient::new(channel.clone());
@@ -194,7 +196,7 @@ fn lk_01_el_01_waiters_get_unavailable_when_their_member_stops() {
 #[test]
 #[ignore = "needs etcd"]
 fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
-    on_both_servers(async |_, client| {
+    on_each_server(async |_, client| {
         let channel = client.channel();
         let mut elections = ElectionClient::new(channel.clone());
         let election = || LeaderRequest { name: "e".into() };
@@ -252,7 +254,7 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
 #[test]
 #[ignore = "needs etcd"]
 fn lk_01_el_01_errors_have_a_message_and_the_code_unknown() {
-    on_both_servers(async |_, client| {
+    on_each_server(async |_, client| {
         let leader = || LeaderKey { name: "e".into(), key: "e/1".into(), rev: 9, lease: 77 };
         const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
         let lock = LockRequest { name: "n".into(), lease: 77 };
@@ -315,7 +317,7 @@ impl Etcdctl {
 #[test]
 #[ignore = "needs etcd"]
 fn cc_02_cc_03_etcdctl_and_rpc_clients_share_one_wait_queue() {
-    on_both_servers(async |cluster, client| {
+    on_each_server(async |cluster, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let mut go = Etcdctl::start(cluster, &["lock", "lock"])?;

@@ -56,6 +56,7 @@ mod safe_defaults;
 mod services;
 mod settings;
 mod snapshots;
+mod standby;
 mod startup;
 mod stopping;
 mod takeover;

@@ -3,14 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::run;
 use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
-use coracle_tests::programs;
 use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
+use coracle_tests::{programs, standby};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -77,6 +80,18 @@ impl ApiServer {
         Ok(serde_json::from_str(&run(self.curl(MAPS).arg("--json").arg(map.to_string()))?)?)
     }
 
+    /// Writes the events after `version` to `file`, until the result is dropped.
+    fn watch_maps(&self, version: u64, file: &Path) -> Result<ChildGuard> {
+        spawn(&mut self.curl(&format!("{MAPS}?watch=1&resourceVersion={version}")), file)
+    }
+
+    /// The sum of all series of a metric.
+    fn metric(&self, name: &str) -> Result<f64> {
+        let page = run(&mut self.curl("metrics"))?;
+        let series = page.lines().filter(|line| line.starts_with(&format!("{name}{{")));
+        series.map(|line| Ok(line.rsplit(' ').next().context("a value")?.parse::<f64>()?)).sum()
+    }
+
     /// Waits until the watch cache, from which controllers read, has exactly these maps.
     fn wait_for_cached_maps(&self, names: &[&str]) -> Result<()> {
         eventually(&format!("the cache has {names:?}"), || {
@@ -92,14 +107,88 @@ fn resource_version(object: &Value) -> Result<u64> {
     Ok(object["metadata"]["resourceVersion"].as_str().context("a version")?.parse()?)
 }
 
+/// Waits until the watch that writes `file` has received each of the objects once.
+fn wait_for_events(file: &Path, objects: &[Value]) -> Result<()> {
+    eventually("an event for each object", || {
+        let text = read_log(file);
+        let seen = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+        let seen = seen.map_while(Result::ok).map(|event| event["object"].clone());
+        Ok(seen.eq(objects.iter().cloned()))
+    })
+    .with_context(|| read_log(file))
+}
+
+#[test]
+#[ignore = "needs --long and Kubernetes' API server"]
+fn a_switchover_fails_no_request_and_repeats_no_list() -> Result<()> {
+    const RELISTS: &str = "apiserver_watch_cache_initializations_total";
+    let mut etcd = Cluster::start(ServerKind::Etcd, 3)?;
+    let old = ApiServer::start(&etcd)?;
+    let standby = standby::start(&etcd.endpoints(), 3, &[])?;
+    let (server, events) = (ApiServer::start(&standby)?, standby.dir().join("events"));
+    let _watch = server.watch_maps(resource_version(&server.get(MAPS)?)?, &events)?;
+    let mut created = vec![old.create_map("direct")?, server.create_map("moved")?];
+    ensure!(server.get(&format!("{MAPS}/direct"))? == created[0]);
+    drop(old);
+
+    let (relists, is_done) = (server.metric(RELISTS)?, AtomicBool::new(false));
+    ensure!(relists > 0.0, "the metric has another name");
+    let mut create_maps = || {
+        while !is_done.load(Ordering::SeqCst) {
+            created.push(server.create_map(&format!("m{}", created.len()))?);
+            server.get(&format!("{MAPS}?limit=5"))?;
+        }
+        anyhow::Ok(())
+    };
+    let mut switch_over = || {
+        standby::ctl(&standby, "standby switchover")?;
+        (0..etcd.size()).try_for_each(|member| etcd.kill(member))?;
+        standby::ctl(&standby, "standby stop-fencing")?;
+        thread::sleep(Duration::from_secs(5));
+        anyhow::Ok(())
+    };
+    thread::scope(|scope| {
+        let load = scope.spawn(&mut create_maps);
+        let switched = switch_over();
+        is_done.store(true, Ordering::SeqCst);
+        switched.and(load.join().expect("the load does not panic"))
+    })?;
+    wait_for_events(&events, &created)?;
+    ensure!(server.metric(RELISTS)? == relists, "{}", read_log(&server.log));
+    ensure!(server.metric("etcd_request_errors_total")? == 0.0, "{}", read_log(&server.log));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs --long and Kubernetes' API server"]
+fn a_failover_and_new_endpoints_bring_the_api_server_back() -> Result<()> {
+    let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let link = standby::Link::new(&etcd, Duration::ZERO)?;
+    let standby = standby::start(&link.endpoints, 3, &[])?;
+    let old = ApiServer::start(&etcd)?;
+    old.create_map("kept")?;
+    standby::ctl(&standby, "get any")?;
+    link.set_cut(true);
+    let lost = resource_version(&old.create_map("lost")?)?;
+    etcd.kill(0)?;
+    drop(old);
+
+    standby::ctl(&standby, "standby failover")?;
+    let (server, events) = (ApiServer::start(&standby)?, standby.dir().join("events"));
+    // A watcher that has seen the lost object is told to list again.
+    let _resumed = server.watch_maps(lost, &events)?;
+    eventually("an expired watch", || Ok(read_log(&events).contains(r#""code":410"#)))?;
+    server.wait_for_cached_maps(&["kept"])?;
+    let _relisted = server.watch_maps(resource_version(&server.get(MAPS)?)?, &events)?;
+    wait_for_events(&events, &[server.create_map("new")?])
+}
+
 #[test]
 #[ignore = "needs --long and Kubernetes' API server"]
 fn migrations_keep_objects_and_watches() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     let (server, events) = (ApiServer::start(&cluster)?, cluster.dir().join("events"));
-    let version = resource_version(&server.get(MAPS)?)?;
-    let mut watch = server.curl(&format!("{MAPS}?watch=1&resourceVersion={version}"));
-    let _watch = spawn(&mut watch, &events)?;
+    let _watch = server.watch_maps(resource_version(&server.get(MAPS)?)?, &events)?;
     let mut created: Vec<Value> = Vec::new();
     for kind in [None, Some(ServerKind::Coracle), Some(ServerKind::Etcd)] {
         kind.map_or(Ok(()), |kind| cluster.migrate_to(kind))?;
@@ -111,13 +200,7 @@ fn migrations_keep_objects_and_watches() -> Result<()> {
             let found = server.get(&format!("{MAPS}/m{number}"))?;
             ensure!(found == *map, "{kind:?}: {found}");
         }
-        eventually("the first watch gets every object once", || {
-            let text = read_log(&events);
-            let seen = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
-            let seen = seen.map_while(Result::ok).map(|event| event["object"].clone());
-            Ok(seen.eq(created.iter().cloned()))
-        })
-        .with_context(|| format!("{kind:?}: {}", read_log(&events)))?;
+        wait_for_events(&events, &created).with_context(|| format!("{kind:?}"))?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! Tests that Patroni and the Kubernetes API server keep running while their store is migrated from
-//! etcd to Coracle and back, and while it is recovered.
+//! etcd to Coracle and back, while a standby takes over, and while it is recovered.
 
 mod kubernetes;
 mod patroni;

@@ -1,18 +1,18 @@
 //! Runs PostgreSQL under Patroni.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::{self, run};
-use coracle_tests::programs;
 use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
+use coracle_tests::{programs, standby};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::recoveries::Recovery;
 use super::{applications_dir, read_log, spawn};
@@ -25,6 +25,24 @@ struct Patroni {
     process: ChildGuard,
     log: PathBuf,
     database_url: String,
+    config: Value,
+}
+
+fn hosts(cluster: &Cluster) -> Value {
+    (0..cluster.size()).map(|member| cluster.client_address(member)).collect()
+}
+
+/// Runs Patroni with `config`, which is saved next to `log`.
+fn launch(config: &Value, log: &Path) -> Result<ChildGuard> {
+    let file = log.with_extension("yaml");
+    fs::write(&file, config.to_string())?;
+    let mut command = Command::new("env");
+    // PostgreSQL refuses to run as root.
+    if geteuid().is_root() {
+        command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
+    }
+    command.arg(programs::from_environment("CORACLE_PYTHON", "a Python with Patroni")?);
+    spawn(command.args(["-m", "patroni"]).arg(file), log)
 }
 
 impl Patroni {
@@ -32,13 +50,12 @@ impl Patroni {
     fn start(cluster: &Cluster) -> Result<Patroni> {
         let (dir, bin) = (cluster.dir().to_owned(), applications_dir()?);
         let (port, api_port) = (free_port()?, free_port()?);
-        let hosts = Vec::from_iter((0..cluster.size()).map(|it| cluster.client_address(it)));
         let timeouts = json!({ "ttl": LEADER_KEY_TTL_SECS, "loop_wait": 1, "retry_timeout": 9 });
         let config = json!({
             "scope": "example",
             "name": "first",
             "restapi": { "listen": format!("127.0.0.1:{api_port}") },
-            "etcd3": { "hosts": hosts },
+            "etcd3": { "hosts": hosts(cluster) },
             "bootstrap": { "dcs": timeouts },
             "postgresql": {
                 "listen": format!("127.0.0.1:{port}"),
@@ -53,22 +70,46 @@ impl Patroni {
             },
             "watchdog": { "mode": "off" },
         });
-        let (file, log) = (dir.join("patroni.yaml"), dir.join("patroni.log"));
-        fs::write(&file, config.to_string())?;
-        let mut command = Command::new("env");
-        // PostgreSQL refuses to run as root.
-        if geteuid().is_root() {
-            command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
-        }
-        command
-            .arg(programs::from_environment("CORACLE_PYTHON", "a Python with Patroni")?)
-            .args(["-m", "patroni"])
-            .arg(file);
+        let log = dir.join("patroni.log");
         let database_url = format!("postgresql://postgres@127.0.0.1:{port}/postgres");
-        let patroni = Patroni { process: spawn(&mut command, &log)?, log, database_url };
+        let patroni = Patroni { process: launch(&config, &log)?, log, database_url, config };
         patroni.wait_until_leading()?;
         patroni.sql("create table t (n int)")?;
         Ok(patroni)
+    }
+
+    /// Does what `patronictl pause` and `resume` do.
+    fn set_paused(&self, pause: bool) -> Result<()> {
+        let address = self.config["restapi"]["listen"].as_str().context("an address")?;
+        let mut curl = Command::new("curl");
+        curl.args(["-sSf", "--noproxy", "*", "-XPATCH", &format!("http://{address}/config")]);
+        run(curl.arg("--json").arg(json!({ "pause": pause }).to_string()))?;
+        self.wait_until_leading()
+    }
+
+    /// Restarts Patroni with the members of `cluster`. While paused, it leaves PostgreSQL running.
+    fn move_to(&mut self, cluster: &Cluster) -> Result<()> {
+        self.set_paused(true)?;
+        self.stop();
+        self.config["etcd3"]["hosts"] = hosts(cluster);
+        self.process = launch(&self.config, &self.log)?;
+        self.wait_until_leading()?;
+        self.set_paused(false)
+    }
+
+    fn stop(&mut self) {
+        // These calls fail only if the process has already exited.
+        _ = kill_process(Pid::from_child(&self.process.0), Signal::TERM);
+        _ = self.process.0.wait();
+    }
+
+    /// Writes for longer than the leader key lives.
+    fn keep_writing(&self) -> Result<()> {
+        for _ in 0..LEADER_KEY_TTL_SECS + 10 {
+            self.sql("insert into t values (1)")?;
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        self.wait_until_leading()
     }
 
     fn sql(&self, text: &str) -> Result<String> {
@@ -87,10 +128,31 @@ impl Patroni {
 
 impl Drop for Patroni {
     fn drop(&mut self) {
-        // These calls fail only if the process has already exited.
-        _ = kill_process(Pid::from_child(&self.process.0), Signal::TERM);
-        _ = self.process.0.wait();
+        self.stop();
     }
+}
+
+#[test]
+#[ignore = "needs --long, Patroni and PostgreSQL"]
+fn postgresql_keeps_its_primary_during_a_switchover() -> Result<()> {
+    let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let standby = standby::start(&etcd.endpoints(), 3, &[])?;
+    let mut patroni = Patroni::start(&etcd)?;
+    let started = patroni.sql("select pg_postmaster_start_time()")?;
+    let refusal = standby::ctl(&standby, "standby switchover").err().context("a refusal")?;
+    ensure!(refusal.to_string().contains("/service/example/leader"), "{refusal}");
+    patroni.move_to(&standby)?;
+    std::thread::scope(|scope| {
+        let writes = scope.spawn(|| patroni.keep_writing());
+        standby::ctl(&standby, "standby switchover")?;
+        etcd.kill(0)?;
+        writes.join().expect("writing does not panic")
+    })?;
+    patroni.keep_writing()?;
+    let log = read_log(&patroni.log);
+    ensure!(!log.contains("demot") && !log.contains("ERROR"), "{log}");
+    ensure!(patroni.sql("select pg_postmaster_start_time()")? == started);
+    Ok(())
 }
 
 #[test]
@@ -103,11 +165,7 @@ fn postgresql_stays_writable_during_migrations() -> Result<()> {
     let patroni = Patroni::start(&cluster)?;
     for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         cluster.migrate_to(kind)?;
-        for _ in 0..LEADER_KEY_TTL_SECS + 10 {
-            patroni.sql("insert into t values (1)")?;
-            std::thread::sleep(Duration::from_secs(1));
-        }
-        patroni.wait_until_leading()?;
+        patroni.keep_writing()?;
         let log = read_log(&patroni.log);
         ensure!(!log.contains("demot"), "{kind:?}: {log}");
     }

@@ -1,0 +1,122 @@
+//! Tests the standby's access to its primary, and its clients' access to it.
+
+use coracle_tests::programs;
+use coracle_tests::subprocess::free_address;
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::tls::server::Server;
+
+use super::*;
+
+/// Checks that a standby with `flags` reports one sentence with all of `texts`.
+fn expect_problem(endpoints: &str, flags: &str, texts: [&str; 2]) -> Result<()> {
+    let standby = standby::spawn(endpoints, 1, &Vec::from_iter(flags.split_whitespace()))?;
+    let problem = wait_for_problem(&standby, texts[0])?;
+    println!("{problem}");
+    ensure!(problem.contains(texts[1]) && !problem.contains('\n'), "{problem}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_wrong_address_or_login_is_reported_with_its_fix() -> Result<()> {
+    let closed = format!("http://{}", free_address()?);
+    expect_problem(&closed, "", [&closed, "--standby-of"])?;
+    let primary = Cluster::start(ServerKind::Etcd, 1)?;
+    let peer_url = format!("http://{}", primary.peer_address(0));
+    expect_problem(&peer_url, "", [&peer_url, "--standby-of"])?;
+    ctl(&primary, "user add reader:right")?;
+    standby::enable_auth(&primary)?;
+    let (endpoints, right) = (primary.endpoints(), password_flag(&primary, "right")?);
+    expect_problem(&endpoints, "", ["requires a login", "--standby-password-file"])?;
+    expect_problem(&endpoints, &right, ["rejects the standby's login", "--standby-user"])?;
+    let reader = format!("{right} --standby-user=reader");
+    expect_problem(&endpoints, &reader, ["lacks permissions", "grant-role"])
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_standby_follows_over_tls_as_the_user_of_its_certificate() -> Result<()> {
+    let pki = Pki::new()?;
+    let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
+                 --trusted-ca-file=$D/ca.pem";
+    let primary = Server::start(ServerKind::Etcd, "https", &pki.expand(flags))?;
+    let endpoint = format!("https://{}", primary.address);
+    let identity = |name: &str, ca: &str| {
+        pki.expand(&format!(
+            "--standby-cert-file=$D/{name}.pem --standby-key-file=$D/{name}.key \
+             --standby-trusted-ca-file=$D/{ca}.pem"
+        ))
+    };
+    let ca_only = pki.expand("--standby-trusted-ca-file=$D/ca.pem");
+    expect_problem(&endpoint, &identity("root", "other-ca"), [&endpoint, "trusted-ca-file"])?;
+    expect_problem(&endpoint, &identity("stranger", "ca"), [&endpoint, "--standby-cert-file"])?;
+    expect_problem(&endpoint, &ca_only, [&endpoint, "--standby-cert-file"])?;
+    expect_problem(&endpoint.replace("https", "http"), "", [&primary.address, "https"])?;
+
+    let flags = identity("root", "ca");
+    let standby = standby::start(&endpoint, 1, &Vec::from_iter(flags.split_whitespace()))?;
+    standby::enable_auth(&standby)?;
+    ctl(&standby, "put a 1")?;
+    let direct = pki.expand("get a --cacert=$D/ca.pem --cert=$D/root.pem --key=$D/root.key");
+    ensure!(ctl_at(&endpoint, &direct)? == "a\n1\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn etcd_3_4_with_authentication_is_refused() -> Result<()> {
+    if !programs::has_etcd34() {
+        return Ok(());
+    }
+    let primary = Cluster::start(ServerKind::Etcd34, 1)?;
+    standby::enable_auth(&primary)?;
+    let flag = password_flag(&primary, standby::ROOT_PASSWORD)?;
+    expect_problem(&primary.endpoints(), &flag, ["3.4 with authentication", "upgrade it"])
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn users_have_their_own_rights_and_lose_them_with_the_primary() -> Result<()> {
+    let primary = Cluster::start(ServerKind::Etcd, 1)?;
+    let password = password_flag(&primary, standby::ROOT_PASSWORD)?;
+    let standby = standby::start(&primary.endpoints(), 3, &[&password])?;
+    let lines = "user add alice:one; role add a; role grant-permission a readwrite a/ --prefix; \
+                 user grant-role alice a; put b/secret 1";
+    ctl(&primary, lines)?;
+    standby::enable_auth(&primary)?;
+    let lease = grant(&primary, 600)?;
+    ctl(&primary, &format!("put b/leased 1 --lease={lease}"))?;
+    let anonymous = || ctl(&standby, "get b/secret --user=");
+    eventually("authentication", || Ok(expect_error(anonymous(), "user name is empty")))?;
+    for member in 0..3 {
+        let as_alice =
+            |line| ctl_at(&standby.endpoint(member), &format!("{line} --user=alice:one"));
+        eventually("a login", || Ok(as_alice("put a/1 1")))?;
+        let revoke = format!("lease revoke {lease}");
+        for line in ["put b/1 1", "get b/secret", "user add eve:x", "standby failover", &revoke] {
+            expect_error(as_alice(line), "permission denied")?;
+        }
+    }
+
+    // A change through the standby applies to all its members before the response.
+    ctl(&standby, "role grant-permission a read b/ --prefix")?;
+    ctl_at(&standby.endpoint(2), "get b/secret --user=alice:one")?;
+    ctl(&primary, "user delete alice; user add alice:two; user grant-role alice a")?;
+    let login = |password| ctl(&standby, &format!("get a/1 --user=alice:{password}"));
+    eventually("the new password", || Ok(login("two")))?;
+    expect_error(login("one"), "authentication failed")?;
+    ctl(&standby, SWITCHOVER)?;
+    expect_error(login("one"), "authentication failed")?;
+    login("two").map(drop)
+}
+
+#[test]
+fn enabling_authentication_cannot_lock_the_standby_out() -> Result<()> {
+    let [primary, standby] = start_pair(ServerKind::Coracle)?;
+    expect_error(
+        standby::enable_auth(&standby).map(|()| String::new()),
+        "--standby-password-file",
+    )?;
+    ensure!(ctl(&primary, "auth status")?.contains("false"));
+    Ok(())
+}
