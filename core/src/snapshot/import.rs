@@ -118,6 +118,8 @@ pub struct Import {
     source_cluster_id: u64,
     /// The record of the standby that saved the snapshot.
     standby_record: Option<Bytes>,
+    /// The keys of the alarms with which standbys have fenced the snapshot's cluster.
+    fences: Vec<Bytes>,
 }
 
 impl Import {
@@ -148,6 +150,7 @@ impl Import {
             unknown_buckets: BTreeMap::new(),
             source_cluster_id: 0,
             standby_record: None,
+            fences: Vec::new(),
         }
     }
 
@@ -164,7 +167,10 @@ impl Import {
             Some(Bucket::Alarm) => {
                 let alarm = AlarmMember::decode(key).map_err(|error| failed(error.to_string()))?;
                 let key = alarm_key((alarm.alarm, alarm.member_id));
-                self.restorer.put(Bucket::Alarm, key, Bytes::new())?;
+                match standby::fence::is_fence(alarm.member_id) {
+                    true => self.fences.push(key),
+                    false => self.restorer.put(Bucket::Alarm, key, Bytes::new())?,
+                }
                 return Ok(());
             }
             Some(Bucket::Meta) if is_compaction_key(&key) => {
@@ -247,6 +253,10 @@ impl Import {
         // An etcd that was restored from a standby's snapshot keeps the record, but is no standby.
         if let Some(record) = self.standby_record.take().filter(|_| cluster.predecessor.is_none()) {
             self.restorer.put(Bucket::Meta, standby::RECORD_KEY, record)?;
+        }
+        // A fence belongs to a cluster, not to its data.
+        for key in self.fences.drain(..).filter(|_| cluster.predecessor.is_some()) {
+            self.restorer.put(Bucket::Alarm, key, Bytes::new())?;
         }
         let own = MemberIdentity { member_id: cluster.own_id, cluster_id };
         let (name, record) = own.to_record();

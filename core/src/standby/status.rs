@@ -8,13 +8,14 @@ use crate::api::coraclepb::{StandbyCopy, StandbyPromotion, StandbyVerification};
 impl StandbyState {
     pub(crate) fn stored_status(&self, cluster_id: u64, revision: i64) -> StandbyStatus {
         let record = self.record();
+        let stop = record.stop.as_ref().filter(|_| record.role().is_standby());
         StandbyStatus {
             role: self.role().into(),
             cluster_id,
             revision,
             primary_cluster_id: record.primary_cluster_id,
             primary_revision: record.position.map_or(0, |position| position.revision),
-            problem: record.stop.as_ref().map(|stop| stop.describe()).unwrap_or_default(),
+            problem: stop.map(|stop| stop.describe()).unwrap_or_default(),
             verified: record.verified.map(Verification::from),
             passwords: record.passwords,
             saved_copy: record.saved_copy.map(SavedCopy::from),

@@ -72,6 +72,7 @@ impl ReplicatedState {
             (Step::Verified(verified), Following | Switching) => record.verified = Some(verified),
             (Step::SavedCopy(copy), Following) => record.saved_copy = Some(copy),
             (Step::Stop(stop), Following | Switching | Stopped) => record.stop_following(stop),
+            (Step::Stop(stop), Promoted) => record.stop = Some(stop),
             (Step::Resume(revision), Stopped) if revision == self.store.current_revision() => {
                 (record.role, record.stop) = (Following.into(), None);
             }

@@ -264,7 +264,8 @@ impl Proposer {
         }
         // `apply` checks this too, but not for a cluster that is yet to become a standby.
         if self.standby.role().is_standby() && changes_replicated_data(&request) {
-            return Err(read_only_error());
+            // The standby that has raised a fence recognises it by this error.
+            return Err(self.standby.fenced_by().map_or_else(read_only_error, |_| Error::Corrupt));
         }
         let command = Command {
             id,

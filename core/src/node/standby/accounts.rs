@@ -31,7 +31,10 @@ pub(super) async fn run(
     loop {
         let began = context.clock.now();
         copy(context, term, endpoint, Vec::new()).await?;
-        context.progress.lock().checked_at = Some(began);
+        {
+            let mut progress = context.progress.lock();
+            progress.checked_at = Some(began).filter(|_| !progress.has_foreign_fence);
+        }
         context.runtime.sleep(POLL_INTERVAL).await;
     }
 }

@@ -86,6 +86,9 @@ pub(super) struct Progress {
     /// When the permissions were last found to be the primary's.
     pub checked_at: Option<Duration>,
     pub problem: String,
+    /// Whether the primary has a fence that this standby is not raising now. Another cluster may
+    /// have taken over, so its reads may be stale.
+    pub has_foreign_fence: bool,
     /// Whether the former primary answered a client's read when it was last probed.
     pub answers_reads: bool,
 }

@@ -138,7 +138,9 @@ async fn copy_progress(context: &Context, asked_at: Duration, response: StandbyP
     _ = context.runtime.timeout(POLL_INTERVAL / 2, context.wait_until(has_accounts)).await;
     let (has_accounts, mut progress) = (has_accounts(), context.progress.lock());
     let earlier = |millis| asked_at.checked_sub(Duration::from_millis(millis));
-    if has_accounts {
+    if !status.is_connected && !status.problem.is_empty() {
+        progress.checked_at = None;
+    } else if has_accounts {
         // A new leader may not have checked yet.
         progress.checked_at =
             progress.checked_at.max(response.checked_millis_ago.and_then(earlier));

@@ -7,8 +7,9 @@ use futures_util::future::join_all;
 use super::client::Endpoint;
 use super::context::{Context, POLL_INTERVAL, Problem};
 use super::probe::Member;
-use crate::api::coraclepb::FenceReport;
 use crate::api::coraclepb::standby_command::Step;
+use crate::api::coraclepb::standby_stop::Cause;
+use crate::api::coraclepb::{FenceReport, StandbyStop};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::standby::Fencing;
 
@@ -45,15 +46,22 @@ async fn round(context: &Context, term: u64) -> Result<(), Problem> {
     let is_etcd =
         |it: &Result<_, _>| matches!(it, Ok(Finding::FormerPrimary(it)) if it.coracle.is_none());
     context.progress.lock().answers_reads = findings.iter().any(is_etcd);
-    let mut first_problem = None;
+    let mut worst = None;
     for finding in findings {
         match finding {
             Ok(Finding::FormerPrimary(member)) => return renew(context, term, &member).await,
             Ok(Finding::Successor) => return end(context, term).await,
-            Err(problem) => _ = first_problem.get_or_insert(problem),
+            Err(problem @ Problem::Diverged(_)) => worst = Some(problem),
+            Err(problem) => _ = worst.get_or_insert(problem),
         }
     }
-    Err(match first_problem {
+    if let Some(Problem::Diverged(stop)) = &worst
+        && has_same_id(stop)
+        && !context.record().stop.as_ref().is_some_and(has_same_id)
+    {
+        context.propose(term, Step::Stop(stop.clone())).await?;
+    }
+    Err(match worst {
         Some(Problem::Diverged(stop)) => Problem::Retry(format!(
             "the cluster at the former primary's address has another history ({}), and is not \
              fenced",
@@ -77,8 +85,17 @@ async fn identify<'a>(context: &Context, endpoint: Endpoint<'a>) -> Result<Findi
     }
     let mut member = Member::probe(endpoint).await?;
     member.check(context, &known).await?;
-    member.check_witnesses(known.revision, &context.record().witnesses).await?;
-    Ok(Finding::FormerPrimary(Box::new(member)))
+    let record = context.record();
+    let is_proved = member.check_witnesses(known.revision, &record.witnesses).await?;
+    // A rebuilt cluster passes the other checks once it has written and compacted enough.
+    match record.stop.filter(|stop| !is_proved && has_same_id(stop)) {
+        Some(stop) => Err(Problem::Diverged(stop)),
+        None => Ok(Finding::FormerPrimary(Box::new(member))),
+    }
+}
+
+fn has_same_id(stop: &StandbyStop) -> bool {
+    stop.cause() != Cause::OtherCluster
 }
 
 async fn renew(context: &Context, term: u64, member: &Member<'_>) -> Result<(), Problem> {

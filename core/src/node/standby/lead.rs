@@ -169,12 +169,13 @@ async fn join_primary(
 ) -> Result<(), Problem> {
     let state = &context.state;
     let member = choose(probe_all(context, |endpoint| probe_source(context, endpoint)).await)?;
-    if !state.members.protocol.is_at_least(protocol::STANDBY) {
-        if context.peers.local_uptime() < POLL_INTERVAL * 5 {
-            return Err(Problem::Restart("its members have not agreed on their protocol yet"));
+    // The members of a new cluster first agree on their protocol.
+    while !state.members.protocol.is_at_least(protocol::STANDBY) {
+        if context.peers.local_uptime() > POLL_INTERVAL * 5 {
+            let text = "not all members of this cluster run this release; start or upgrade them";
+            return Err(Problem::Retry(text.to_owned()));
         }
-        let text = "not all members of this cluster run this release; start or upgrade them";
-        return Err(Problem::Retry(text.to_owned()));
+        context.runtime.sleep(MIN_RETRY_DELAY).await;
     }
     let (fenced_by, revision) = (state.standby.fenced_by(), context.revision());
     let is_empty = revision == 1 && state.lessor.count() == 0 && state.auth.users().is_empty();
@@ -232,7 +233,7 @@ async fn is_prefix(
     let witnesses = context.or_stop(continuity::witnesses(&context.state.store))?;
     match member.check_witnesses(revision, &witnesses).await {
         Err(Problem::Diverged(_)) => return Ok(false),
-        checked => checked?,
+        checked => _ = checked?,
     }
     if !proofs.is_due(context.clock.now()) {
         return Ok(false);

@@ -75,23 +75,33 @@ impl<'a> Member<'a> {
         known.check(&self.seen).map_err(Problem::Diverged)
     }
 
-    /// Fails if a witness differs at `revision`. Passes if the member has compacted it.
+    /// Fails if a witness differs at `revision`. If the member has compacted that revision, only
+    /// the keys that have not changed since can be compared. Returns whether any was.
     pub(super) async fn check_witnesses(
         &self,
         revision: i64,
         witnesses: &[KeyWitness],
-    ) -> Result<(), Problem> {
-        let range =
-            |it: &KeyWitness| pb::RangeRequest { key: it.key.clone(), revision, ..<_>::default() };
-        let ranges = witnesses.iter().map(range).collect();
-        let first = |mut response: pb::RangeResponse| response.kvs.pop();
-        let found = match self.endpoint.call_each(path::RANGE, ranges, first).await {
-            Err(failure) if failure.is(&Error::Compacted) => return Ok(()),
-            found => found?,
+    ) -> Result<bool, Problem> {
+        let read = |revision| {
+            let range = |it: &KeyWitness| pb::RangeRequest {
+                key: it.key.clone(),
+                revision,
+                ..<_>::default()
+            };
+            let first = |mut response: pb::RangeResponse| response.kvs.pop();
+            self.endpoint.call_each(path::RANGE, witnesses.iter().map(range).collect(), first)
         };
-        let mut pairs = witnesses.iter().zip(&found);
-        match pairs.all(|(own, found)| *own == KeyWitness::new(&own.key, found.as_ref())) {
-            true => Ok(()),
+        let (found, is_compacted) = match read(revision).await {
+            Err(failure) if failure.is(&Error::Compacted) => (read(0).await?, true),
+            found => (found?, false),
+        };
+        let mut compared = Vec::from_iter(witnesses.iter().zip(&found));
+        compared.retain(|(_, found)| {
+            !is_compacted || found.as_ref().is_some_and(|kv| kv.mod_revision <= revision)
+        });
+        match compared.iter().all(|(own, found)| **own == KeyWitness::new(&own.key, found.as_ref()))
+        {
+            true => Ok(!compared.is_empty()),
             false => Err(Problem::Diverged(StandbyStop::other_history(revision))),
         }
     }

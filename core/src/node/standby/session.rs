@@ -47,6 +47,7 @@ pub(super) async fn run(context: &Context, term: u64) -> Result<Infallible, Prob
     let (endpoint, drops_deletes) = (member.endpoint, member.drops_compacted_deletes());
     let follow = async {
         catch_up(context, term, &mut member, live).await?;
+        check_fences(context, &member).await?;
         let _verified = Verified::new(context, &member);
         let tasks = [
             live.replicate(term).boxed(),
@@ -75,7 +76,6 @@ impl<'a> Verified<'a> {
         crate::log!(info, endpoint = endpoint.url(), revision, "following the primary");
         let mut progress = context.progress.lock();
         (progress.endpoint, progress.verified) = (Some(endpoint.index), Some(endpoint.index));
-        progress.problem.clear();
         Verified(context)
     }
 }
@@ -188,6 +188,11 @@ async fn check_fences(context: &Context, member: &Member<'_>) -> Result<(), Prob
                        cluster's client URLs in --standby-of"
                 .to_owned();
         }
+    }
+    {
+        let mut progress = context.progress.lock();
+        progress.has_foreign_fence = !problem.is_empty();
+        progress.checked_at.take_if(|_| !problem.is_empty());
     }
     context.report(problem);
     Ok(())

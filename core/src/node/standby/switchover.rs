@@ -80,7 +80,10 @@ async fn wait_until_ready<'a>(
     obstacles: &mut Vec<String>,
 ) -> Option<Endpoint<'a>> {
     let deadline = context.clock.now() + READINESS_TIMEOUT;
-    let is_stopped = || context.standby().role() == StandbyRole::Stopped;
+    let is_stopped = || {
+        context.standby().role() == StandbyRole::Stopped
+            || context.progress.lock().has_foreign_fence
+    };
     while !own_obstacles(context).is_empty() && context.clock.now() < deadline && !is_stopped() {
         context.runtime.sleep(POLL_INTERVAL / 10).await;
     }

@@ -21,9 +21,10 @@ fn expect_problem(endpoints: &str, flags: &str, texts: [&str; 2]) -> Result<()> 
 fn a_wrong_address_or_login_is_reported_with_its_fix() -> Result<()> {
     let closed = format!("http://{}", free_address()?);
     expect_problem(&closed, "", [&closed, "--standby-of"])?;
-    let primary = Cluster::start(ServerKind::Etcd, 1)?;
-    let peer_url = format!("http://{}", primary.peer_address(0));
-    expect_problem(&peer_url, "", [&peer_url, "--standby-of"])?;
+    let metrics = format!("http://{}", free_address()?);
+    let flag = format!("--listen-metrics-urls={metrics}");
+    let primary = Cluster::start_with(ServerKind::Etcd, 1, &[&flag])?;
+    expect_problem(&metrics, "", [&metrics, "--standby-of"])?;
     ctl(&primary, "user add reader:right")?;
     standby::enable_auth(&primary)?;
     let (endpoints, right) = (primary.endpoints(), password_flag(&primary, "right")?);

@@ -128,9 +128,14 @@ fn a_standby_without_its_primary_serves_only_its_own_state() -> Result<()> {
     primary.kill(0)?;
     wait_for(&standby, "the loss of the primary", |it| it["is_connected"] == false)?;
     ensure!(value(&standby, "a")? == "2");
-    for line in ["put a 3", "get a"] {
-        expect_error(ctl(&standby, line), &primary.endpoint(0))?;
-    }
+    crate::block_on(async {
+        let mut member = Member::connect(standby.endpoint(0)).await?;
+        let (put, range) = (member.put("a", b"3", 0).await, member.range_all(0).await);
+        for rejected in [put.map(|_| String::new()), range.map(|_| String::new())] {
+            expect_error(rejected, &primary.endpoint(0))?;
+        }
+        Ok(())
+    });
     primary.restart(0)?;
     eventually("a write", || Ok(ctl(&standby, "put a 3")))?;
     standby::wait_until_equal(&primary, &standby)
@@ -167,7 +172,7 @@ pub(super) fn fill(cluster: &Cluster, count: usize) -> Result<()> {
 /// Deletes `count` keys in one revision, and checks that no member shows a part of it.
 fn delete_at_once(primary: &Cluster, standby: &Cluster, count: usize) -> Result<()> {
     let count_at = |member| {
-        let line = "get key/ --prefix --count-only --consistency=s -w json";
+        let line = "get key/ --prefix --limit=1 --consistency=s -w json";
         let response: Value = serde_json::from_str(&ctl_at(&standby.endpoint(member), line)?)?;
         anyhow::Ok(response["count"].as_u64().unwrap_or(0) as usize)
     };

@@ -92,10 +92,36 @@ fn a_standby_keeps_its_data_if_the_primary_is_restored() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_standby_keeps_its_data_if_the_primary_is_restored_with_a_raised_revision() -> Result<()> {
-    let flags = "--bump-revision=1000 --mark-compacted";
-    let restore = |it: &Cluster, file: &Path| restore_into(it, ServerKind::Coracle, file, flags);
-    expect_stop(ServerKind::Coracle, restore, "put other 1", "raised revision").map(drop)
+    // etcdutl 3.5.1 cannot raise the revision, and Coracle would choose a new cluster ID.
+    let restore_raised = |cluster: &Cluster, file: &Path| {
+        let flags = "--bump-revision=1000 --mark-compacted";
+        let raised = restore(ServerKind::Coracle, file.to_str(), flags)?;
+        ctl(&raised, &format!("snapshot save {}", file.display()))?;
+        restore_into(cluster, ServerKind::Etcd, file, "")
+    };
+    expect_stop(ServerKind::Etcd, restore_raised, "put other 1", "raised revision").map(drop)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_cluster_that_is_rebuilt_after_a_failover_is_never_fenced() -> Result<()> {
+    let mut primary = Cluster::start(ServerKind::Etcd, 1)?;
+    let link = Link::new(&primary, Duration::ZERO)?;
+    let mut standby = standby::start(&link.endpoints, 1, &[])?;
+    ctl(&standby, "put a 1; put a 2")?;
+    primary.kill(0)?;
+    ctl(&standby, "standby failover")?;
+    fs::remove_dir_all(primary.data_dir(0))?;
+    primary.restart(0)?;
+    wait_for_problem(&standby, "is not fenced")?;
+    link.set_cut(true);
+    ctl(&primary, &("put b 9;".repeat(40) + "compact 30"))?;
+    restart_with(&mut standby, &[])?;
+    link.set_cut(false);
+    wait_for_problem(&standby, "is not fenced")?;
+    ctl(&primary, "put b 10").map(drop)
 }
 
 #[test]
@@ -115,9 +141,11 @@ fn a_cluster_with_unrelated_data_never_becomes_a_standby() -> Result<()> {
     let mut other = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&primary, "put a 1; put a 2")?;
     ctl(&other, "put mine 1")?;
-    restart_with(&mut other, &[&format!("--standby-of={}", primary.endpoints())])?;
+    other.set_wrapper(&["env", &format!("ETCD_STANDBY_OF={}", primary.endpoints())]);
+    restart_with(&mut other, &[])?;
     wait_for_problem(&other, "remove --standby-of")?;
-    restart_with(&mut other, &["--standby-of="])?;
+    other.set_wrapper(&[]);
+    restart_with(&mut other, &[])?;
     other.wait_healthy()?;
     ensure!(value(&other, "mine")? == "1");
     ctl(&other, "put mine 2").map(drop)

@@ -3,6 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use coracle_core::api::etcdserverpb::alarm_request::AlarmAction::{Activate, Deactivate};
+use coracle_core::api::etcdserverpb::{AlarmRequest, AlarmType};
+use coracle_tests::visible_state::Member;
+
 use super::clients::Running;
 use super::*;
 
@@ -76,9 +80,7 @@ fn a_lifted_fence_is_reported_and_renewed() -> Result<()> {
 
     // etcd 3.5 forgets the fence when it clears NOSPACE, but still lists its alarm.
     crate::block_on(async {
-        use coracle_core::api::etcdserverpb::alarm_request::AlarmAction::{Activate, Deactivate};
-        use coracle_core::api::etcdserverpb::{AlarmRequest, AlarmType};
-        let mut member = coracle_tests::visible_state::Member::connect(primary.endpoint(0)).await?;
+        let mut member = Member::connect(primary.endpoint(0)).await?;
         for action in [Activate, Deactivate] {
             let (action, alarm) = (action.into(), AlarmType::Nospace.into());
             member.maintenance.alarm(AlarmRequest { action, member_id: 1, alarm }).await?;
@@ -91,11 +93,15 @@ fn a_lifted_fence_is_reported_and_renewed() -> Result<()> {
 #[test]
 fn only_one_of_two_standbys_takes_over() -> Result<()> {
     let [primary, first] = start_pair(ServerKind::Coracle)?;
-    let second = standby::start(&primary.endpoints(), 1, &[])?;
+    let second = standby::start(&primary.endpoints(), 1, &[DEFAULT_ELECTION_TIMEOUT])?;
     ctl(&first, SWITCHOVER)?;
-    expect_error(ctl(&second, SWITCHOVER), "fenced the primary")?;
     expect_error(ctl(&second, "standby failover"), "another standby")?;
-    ensure!(ctl(&second, "put a 3").is_err() && ctl(&second, "get a").is_err());
+    expect_error(ctl(&second, SWITCHOVER), "fenced the primary")?;
+    // The fenced primary still answers a standby, but its state is stale.
+    crate::block_on(async {
+        let read = Member::connect(second.endpoint(0)).await?.range_all(0).await;
+        expect_error(read.map(|_| String::new()), "another standby").map(drop)
+    });
     Ok(())
 }
 
