@@ -177,7 +177,8 @@ fn delete_at_once(primary: &Cluster, standby: &Cluster, count: usize) -> Result<
         anyhow::Ok(response["count"].as_u64().unwrap_or(0) as usize)
     };
     standby::wait_until_equal(primary, standby)?;
-    ctl(primary, "del key/ --prefix")?;
+    // etcd applies a delete that takes longer than its request timeout all the same.
+    ctl(primary, "del key/ --prefix").or_else(|error| expect_error(Err(error), "timed out"))?;
     eventually("the delete", || {
         let counts = Result::<Vec<_>>::from_iter((0..standby.size()).map(count_at))?;
         ensure!(counts.iter().all(|it| [0, count].contains(it)), "keys by member: {counts:?}");
