@@ -187,6 +187,12 @@ snapshot-count: { type: unsigned }
 snapshot: { type: ignored }
 socket-reuse-address: { type: bool }
 socket-reuse-port: { type: bool }
+standby-cert-file: { type: string }
+standby-key-file: { type: string }
+standby-of: { type: string }
+standby-password-file: { type: string }
+standby-trusted-ca-file: { type: string }
+standby-user: { type: string }
 start-from-backup: { type: switch }
 start-from-snapshot: { type: switch }
 strict-reconfig-check: { type: bool }

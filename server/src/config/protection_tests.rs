@@ -42,12 +42,14 @@ const BACKUP: &str = "backup-to=backups";
 const KEY: &str =
     "backup-encrypt-to=age1lcrlzujha7nylrzegsyhm7vxh7u4u5gvvypqszagwav7ftjukunq3dt2h2";
 const PASSWORD: &str = "root-password-file=../tests/data/root-password.txt";
+const STANDBY: &str = "standby-of=https://a:7";
 const DISCOVERY: &str = "discovery-token=t discovery-endpoints=https://a:7";
 
 const ROWS: &[Row] = &[
     row(PASSWORD, &[], Rejected, Rejected),
     row("audit-log=stdout", &[], Rejected, Rejected),
     row("limits-file=limits", &[], Rejected, Rejected),
+    row(STANDBY, &[], Rejected, Rejected),
     row(BACKUP, &[], Rejected, Rejected),
     row(KEY, &[BACKUP], Rejected, Rejected),
     row("backup-compress=true", &[BACKUP], Rejected, Rejected),
@@ -82,6 +84,7 @@ const ROWS: &[Row] = &[
     row("bcrypt-cost=12", &[], Unset, Rejected),
     row("auth-token-ttl=60", &[], Unset, Rejected),
     row("join-cacert=ca", &["join=https://a:7"], Unset, Rejected),
+    row("standby-trusted-ca-file=ca", &[STANDBY], Unset, Rejected),
     row("discovery-cacert=ca", &[DISCOVERY], Unset, Rejected),
     row("discovery-insecure-transport=false", &[DISCOVERY], Unset, Rejected),
     // The loss of these admits no additional caller.

@@ -57,3 +57,43 @@ pub(super) fn read(values: &FlagValues) -> Result<Option<StandbyConfig>, String>
     let user = given("standby-user").unwrap_or_else(|| "root".to_owned());
     Ok(Some(StandbyConfig { endpoints, user, password, tls }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{config, error, warning_texts};
+
+    const PASSWORD: &str = "--standby-password-file=../tests/data/root-password.txt";
+
+    #[test]
+    fn a_standby_logs_in_as_root_by_default() {
+        assert_eq!(config(&[], &[]).standby, None);
+        let standby = config(&["--standby-of=https://a:1,https://b:1", PASSWORD], &[]).standby;
+        let standby = standby.unwrap();
+        assert_eq!(standby.endpoints, ["https://a:1", "https://b:1"]);
+        assert_eq!(standby.user, "root");
+        let password = standby.password.as_ref().unwrap().current();
+        assert!(!format!("{standby:?}").contains(&format!("{password:?}")));
+    }
+
+    #[test]
+    fn incomplete_or_contradictory_flags_are_rejected_with_the_fix() {
+        for (flags, expected) in [
+            ("--standby-of=10.0.0.1:2379", "takes client URLs"),
+            ("--standby-of=", "would accept writes as a separate cluster"),
+            ("--standby-of=https://a:1 --standby-cert-file=c", "set both"),
+            ("--standby-of=https://a:1 --standby-key-file=k", "set both"),
+            ("--standby-of=https://a:1,http://b:1 --standby-trusted-ca-file=c", "has http://b:1"),
+            ("--standby-of=https://a:1 --standby-user=copy", "set --standby-password-file"),
+            ("--standby-of=https://a:1 --standby-password-file=missing", "cannot read"),
+        ] {
+            let (_, text) = error(&Vec::from_iter(flags.split(' ')), &[]);
+            assert!(text.contains(expected), "{flags}: {text}");
+        }
+    }
+
+    #[test]
+    fn credentials_without_a_primary_cause_a_warning() {
+        let expected = "--standby-password-file has no effect without --standby-of";
+        assert!(warning_texts(&config(&[PASSWORD], &[])).contains(&expected));
+    }
+}

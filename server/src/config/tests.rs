@@ -606,8 +606,9 @@ pub(super) fn non_default_value(flag: &row::Flag) -> &'static str {
             "age1lcrlzujha7nylrzegsyhm7vxh7u4u5gvvypqszagwav7ftjukunq3dt2h2"
         }
         ("discovery-token", _) => "token",
+        ("standby-of", _) => "https://127.0.0.1:7",
         ("join", _) => "http://127.0.0.1:7",
-        ("root-password-file", _) => "../tests/data/root-password.txt",
+        ("root-password-file" | "standby-password-file", _) => "../tests/data/root-password.txt",
         ("initial-cluster", _) => "default=http://127.0.0.1:7",
         (_, FlagKind::Text | FlagKind::Ignored) => "7",
         (_, FlagKind::List) => "a,b",
@@ -631,7 +632,12 @@ pub(super) fn non_default_value(flag: &row::Flag) -> &'static str {
 /// The other flags that the flag `name` needs in order to be valid, or to have an effect.
 pub(super) fn prerequisites(name: &str) -> &'static [&'static str] {
     const JOIN: &str = "--join=https://127.0.0.1:7";
+    const STANDBY: &str = "--standby-of=https://127.0.0.1:7";
     match name {
+        "standby-password-file" | "standby-trusted-ca-file" => &[STANDBY],
+        "standby-user" => &[STANDBY, "--standby-password-file=../tests/data/root-password.txt"],
+        "standby-cert-file" => &[STANDBY, "--standby-key-file=key"],
+        "standby-key-file" => &[STANDBY, "--standby-cert-file=cert"],
         "join-cacert" => &[JOIN],
         "backup-identity" => &["--backup-to=backups", "--start-from-backup=true"],
         "join-cert" => &[JOIN, "--join-key=key"],

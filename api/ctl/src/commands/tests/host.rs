@@ -13,6 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::etcdserverpb::*;
+use coracle_api::standby::{
+    StandbyControlRequest, StandbyControlResponse, StandbyStatus, StandbyStatusRequest,
+};
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
@@ -50,6 +53,8 @@ pub(super) struct Script {
     pub(super) alarms: Vec<AlarmMember>,
     pub(super) members: Vec<Member>,
     pub(super) member_add: MemberAddResponse,
+    /// The response of `standby_control`, whose status is that of `standby_status`.
+    pub(super) standby: StandbyControlResponse,
     pub(super) watches: Streams<WatchResponse>,
     pub(super) keep_alives: Streams<LeaseKeepAliveResponse>,
     pub(super) snapshot: RefCell<Vec<SnapshotResponse>>,
@@ -388,6 +393,14 @@ impl Client for ScriptedClient {
             self.log.borrow().iter().filter(|line| *line == "StatusRequest").count();
         let status = self.script.status.get(request_count).cloned().unwrap_or_default();
         self.respond(&request, status)
+    }
+
+    fn standby_status(&self, request: StandbyStatusRequest) -> Reply<'_, StandbyStatus> {
+        self.respond(&request, self.script.standby.status.clone())
+    }
+
+    fn standby_control(&self, request: StandbyControlRequest) -> Reply<'_, StandbyControlResponse> {
+        self.respond(&request, self.script.standby.clone())
     }
 
     fn alarm(&self, request: AlarmRequest) -> Reply<'_, AlarmResponse> {

@@ -10,6 +10,8 @@ mod host;
 mod invocation;
 mod mistakes;
 mod snapshot;
+#[cfg(feature = "native")]
+mod standby;
 mod streams;
 mod txn;
 
