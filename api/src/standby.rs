@@ -7,6 +7,16 @@ pub const STANDBY_CONTROL_PATH: &str = "/coraclepb.Standby/Control";
 /// The metadata with which a standby marks its calls. A fenced Coracle serves no others.
 pub const STANDBY_METADATA: &str = "coracle-standby";
 
+/// The highest bits of a fence's ID. A *fence* is the `CORRUPT` alarm with which a standby stops
+/// its primary's writes.
+pub const FENCE_TAG: u64 = 0xfe7ce << 44;
+pub const FENCE_TAG_MASK: u64 = !0 << 44;
+
+/// Whether a `CORRUPT` alarm's member ID is that of a fence, unless a member has the same ID.
+pub fn is_fence(id: u64) -> bool {
+    id & FENCE_TAG_MASK == FENCE_TAG
+}
+
 /// A cluster's place in the replication between two sites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -35,6 +45,11 @@ impl StandbyRole {
     /// Whether the cluster's data comes from another cluster, so that it accepts no writes itself.
     pub fn is_standby(self) -> bool {
         !matches!(self, StandbyRole::None | StandbyRole::Promoted)
+    }
+
+    /// Whether the cluster is a standby with a copy of its primary's data.
+    pub fn is_seeded(self) -> bool {
+        matches!(self, StandbyRole::Following | StandbyRole::Switching | StandbyRole::Stopped)
     }
 
     pub fn name(self) -> &'static str {
@@ -121,6 +136,22 @@ impl StandbyStatus {
     pub fn lag_revisions(&self) -> i64 {
         if self.role().is_standby() { (self.primary_revision - self.revision).max(0) } else { 0 }
     }
+
+    /// Whether the cluster is a standby that does not follow its primary, or has a problem.
+    pub fn is_failing(&self) -> bool {
+        self.role().is_standby() && !(self.is_connected && self.problem.is_empty())
+    }
+
+    /// The promotion that made this cluster the primary, unless it is a standby again.
+    pub fn current_promotion(&self) -> Option<&Promotion> {
+        self.promotion.as_ref().filter(|_| self.role() == StandbyRole::Promoted)
+    }
+
+    /// Whether this member probes and fences the former primary while it leads.
+    pub fn is_fencing(&self) -> bool {
+        !self.endpoints.is_empty()
+            && self.current_promotion().is_some_and(|it| it.fencing() != Fencing::Ended)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
@@ -184,6 +215,13 @@ pub struct Promotion {
     /// Whether the former primary still answers its clients' reads and keep-alives.
     #[prost(bool, tag = "10")]
     pub answers_reads: bool,
+}
+
+impl Promotion {
+    /// The number of the former primary's revisions that are known to be missing here.
+    pub fn lost_revisions(&self) -> u64 {
+        (self.former_revision - self.revision).max(0).unsigned_abs()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]

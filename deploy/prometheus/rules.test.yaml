@@ -182,3 +182,128 @@ tests:
       - expr: sum by (instance, severity) (ALERTS{alertname="CoracleCertificateExpired",alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: StandbyStopped
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_role{instance="good",role="stopped"}', values: 0x20}
+      - {series: 'coracle_standby_role{instance="good",role="following"}', values: 1x20}
+      - {series: 'coracle_standby_role{instance="bad",role="stopped"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyStopped",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: StandbyDisconnected
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_connected{instance="good"}', values: 1x18 0x1}
+      - {series: 'coracle_standby_connected{instance="seeding"}', values: 0x20}
+      - {series: 'coracle_standby_role{instance="seeding",role="seeding"}', values: 1x20}
+      - {series: 'coracle_standby_connected{instance="stopped"}', values: 0x20}
+      - {series: 'coracle_standby_role{instance="stopped",role="stopped"}', values: 1x20}
+      - {series: 'coracle_standby_connected{instance="bad"}', values: 0x20}
+      - {series: 'coracle_standby_role{instance="bad",role="seeding"}', values: 0x20}
+      - {series: 'coracle_standby_role{instance="bad",role="stopped"}', values: 0x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyDisconnected",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: StandbyNotSeeded
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_role{instance="good",role="seeding"}', values: 1x20 0x19}
+      - {series: 'coracle_standby_role{instance="bad",role="seeding"}', values: 1x40}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyNotSeeded",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: StandbyLagging
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_lag_seconds{instance="good"}', values: 0.5x20}
+      - {series: 'coracle_standby_connected{instance="good"}', values: 1x20}
+      - {series: 'coracle_standby_lag_seconds{instance="disconnected"}', values: 90x20}
+      - {series: 'coracle_standby_connected{instance="disconnected"}', values: 0x20}
+      - {series: 'coracle_standby_lag_seconds{instance="bad"}', values: 90x20}
+      - {series: 'coracle_standby_connected{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyLagging",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: StandbyNotVerified
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_verified_timestamp_seconds{instance="good"}', values: 60x70}
+      - {series: 'coracle_standby_verification_interval_seconds{instance="good"}', values: 86400x70}
+      - {series: 'coracle_standby_connected{instance="good"}', values: 1x70}
+      - {series: 'coracle_standby_verified_timestamp_seconds{instance="disabled"}', values: -900000x70}
+      - {series: 'coracle_standby_verification_interval_seconds{instance="disabled"}', values: 0x70}
+      - {series: 'coracle_standby_connected{instance="disabled"}', values: 1x70}
+      - {series: 'coracle_standby_verified_timestamp_seconds{instance="bad"}', values: -86460x70}
+      - {series: 'coracle_standby_verification_interval_seconds{instance="bad"}', values: 86400x70}
+      - {series: 'coracle_standby_connected{instance="bad"}', values: 1x70}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyNotVerified",alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: a seed that is never verified
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_verified_timestamp_seconds{instance="good"}', values: 0x9 600x60}
+      - {series: 'coracle_standby_verification_interval_seconds{instance="good"}', values: 0x70}
+      - {series: 'coracle_standby_connected{instance="good"}', values: 1x70}
+      - {series: 'coracle_standby_verified_timestamp_seconds{instance="bad"}', values: 0x70}
+      - {series: 'coracle_standby_verification_interval_seconds{instance="bad"}', values: 0x70}
+      - {series: 'coracle_standby_connected{instance="bad"}', values: 1x70}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleStandbyNotVerified",alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: FormerPrimaryAnswersReads
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_former_primary_answers_reads{instance="good"}', values: 1x3 0x16}
+      - {series: 'coracle_standby_former_primary_answers_reads{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleFormerPrimaryAnswersReads",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: FormerPrimaryNotFenced
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_fencing{instance="good",state="pending"}', values: 1x9 0x10}
+      - {series: 'coracle_standby_fencing{instance="good",state="fenced"}', values: 0x9 1x10}
+      - {series: 'coracle_standby_fencing{instance="bad",state="pending"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleFormerPrimaryNotFenced",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: FenceLifted
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_fence_lifts_total{instance="good"}', values: 1x20}
+      - {series: 'coracle_standby_fence_lifts_total{instance="bad"}', values: 0x9 1x10}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleFenceLifted",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: FormerPrimaryHasLostWrites
+    interval: 1m
+    input_series:
+      - {series: 'coracle_standby_lost_revisions{instance="good"}', values: 0x20}
+      - {series: 'coracle_standby_lost_revisions{instance="ended"}', values: 7x20}
+      - {series: 'coracle_standby_fencing{instance="ended",state="ended"}', values: 1x20}
+      - {series: 'coracle_standby_lost_revisions{instance="bad"}', values: 7x20}
+      - {series: 'coracle_standby_fencing{instance="bad",state="ended"}', values: 0x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleFormerPrimaryHasLostWrites",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: Fenced
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fenced{instance="good"}', values: 1x2 stale}
+      - {series: 'coracle_fenced{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleFenced",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]

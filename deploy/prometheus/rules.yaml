@@ -137,3 +137,84 @@ groups:
           severity: critical
         annotations:
           summary: A certificate has expired, so new connections fail. The label "flag" identifies the file to renew.
+  - name: coracle-standby
+    rules:
+      - alert: CoracleStandbyStopped
+        expr: coracle_standby_role{role="stopped"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The primary no longer continues the standby's history, so the standby may hold the only good copy. Run coracle ctl diagnose.
+      - alert: CoracleStandbyDisconnected
+        expr: |-
+          coracle_standby_connected == 0
+            unless ignoring (role) coracle_standby_role{role=~"seeding|stopped"} == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The standby does not follow its primary. coracle ctl standby status shows the cause.
+      - alert: CoracleStandbyNotSeeded
+        expr: coracle_standby_role{role="seeding"} == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby still has no copy of its primary. coracle ctl standby status shows the cause.
+      - alert: CoracleStandbyLagging
+        expr: coracle_standby_lag_seconds > 10 and coracle_standby_connected == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby lags behind its primary. Check its disks and the link between the sites.
+      - alert: CoracleStandbyNotVerified
+        expr: |-
+          (
+            coracle_standby_verified_timestamp_seconds == 0
+            or
+            time() - coracle_standby_verified_timestamp_seconds
+              > (coracle_standby_verification_interval_seconds > 0)
+          )
+          and coracle_standby_connected == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The comparison of the standby's hash with the primary's is overdue. See the leader's log.
+      - alert: CoracleFormerPrimaryAnswersReads
+        expr: coracle_standby_former_primary_answers_reads == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The former primary still serves stale reads and renews leases. Stop it.
+      - alert: CoracleFormerPrimaryNotFenced
+        expr: coracle_standby_fencing{state="pending"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The former primary has not been reached since the failover. Once it is gone for good, run coracle ctl standby stop-fencing.
+      - alert: CoracleFenceLifted
+        expr: increase(coracle_standby_fence_lifts_total[1h]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Something lifted the former primary's fence, so it may have accepted writes. Run coracle ctl diagnose.
+      - alert: CoracleFormerPrimaryHasLostWrites
+        expr: |-
+          coracle_standby_lost_revisions > 0
+            unless ignoring (state) coracle_standby_fencing{state="ended"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: The former primary has writes that this cluster lacks. Run coracle ctl diagnose.
+      - alert: CoracleFenced
+        expr: coracle_fenced == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A standby has taken over from this cluster, which rejects clients. Stop it, or restart it with --standby-of.

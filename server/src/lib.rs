@@ -15,7 +15,7 @@
 //! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
 //! | [`supervised`] | a member's link to its supervisor (`faults`), which can intercept its calls |
 //! | `front` | the client transport: reads calls from sockets, and passes them to a handler |
-//! | `activity`, `audit` | the activity history and client statistics; the audit log |
+//! | `activity`, `audit`, `standby` | the activity history; the audit log; a standby's status |
 //! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
 //! | `scheduling`, `secrets`, `security`, `discovery` | fair queuing; tokens; TLS; bootstrap |
 //! | [`config`], `system`, `proto`, `join_policy` | flags; the OS; gRPC messages; join rules |
@@ -50,3 +50,4 @@ mod proto;
 mod rpc;
 mod scheduling;
 mod secrets;
+mod standby;

@@ -335,6 +335,9 @@ impl Server {
         let services = Arc::new(Services { router, http, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         node.handle.spawn(wait_status::report_startup_wait(member.clone()).boxed());
+        if config.standby.is_some() {
+            node.handle.spawn(services.reporter.standby.clone().run(member.clone()).boxed());
+        }
         wait_until_ready(&restart, &services, &node.handle, is_new).await?;
         node.handle.spawn(peer_url_check::check_periodically(&config, member.clone()));
         let checked = services.clone();

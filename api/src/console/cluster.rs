@@ -1,6 +1,7 @@
 //! The state of the members, and the faults of the demo.
 
 use crate::raft::{Change, Role};
+use crate::standby::StandbyStatus;
 use serde::{Deserialize, Serialize};
 
 use super::EventMessage;
@@ -166,6 +167,24 @@ pub struct Report {
     /// The backup's status. `None` without `--backup-to`, unless the cluster has a backup that was
     /// not ended.
     pub backup: Option<Backup>,
+    /// `None` without `--standby-of`, unless the cluster is or was a standby.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
+}
+
+/// The replication between two sites, as one member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Standby {
+    pub status: StandbyStatus,
+    /// How often the standby is verified (`--compare-interval`); 0 if only after a seed.
+    pub verification_interval_ms: u64,
+    /// For how long this member has had a copy of the primary that was never verified.
+    pub unverified_ms: u64,
+    /// For how long this member has lacked some of the primary's password hashes.
+    pub stale_passwords_ms: u64,
+    /// Whether authentication is disabled although the member has `--root-password-file`.
+    pub has_unused_root_password: bool,
 }
 
 /// What a member knows of lost or endangered writes.
@@ -199,6 +218,8 @@ pub struct RaisedRevision {
     pub cause: String,
     /// Whether the cause is a copied data directory, which the operator may not know of.
     pub is_from_copy: bool,
+    /// Whether the cause is a standby's failover, so that the lost writes may still exist.
+    pub is_failover: bool,
     pub ago_ms: u64,
     pub former_revision: i64,
     pub revision: i64,

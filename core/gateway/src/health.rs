@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::{AlarmMember, AlarmType, RangeRequest};
+use coracle_core::api::etcdserverpb::{AlarmMember, AlarmType, MemberListRequest, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeInfo};
 use coracle_core::standby::StandbyRole;
@@ -19,6 +19,9 @@ use crate::responses::{
 
 const CANNOT_COMMIT_REASON: &str = "reads work, but writes have not been committed for three \
     election timeouts; check the members' disks and the links between them";
+/// `/readyz?exclude=primary` asks only about a standby's own cluster. Without it, a lost primary
+/// makes every member unready, which hides the standby from the operator who wants to fail over.
+const PRIMARY: &str = "primary";
 
 /// Whether `path` is a health check.
 pub fn is_health_path(path: &str) -> bool {
@@ -58,8 +61,13 @@ pub async fn serve(
     let is_whole = path.len() == 1 + probe.name().len();
     let checks = if is_whole { without_excluded(checks, query) } else { checks };
     let mut results = Vec::new();
+    let is_alone =
+        query.all("exclude").any(|name| name == PRIMARY) && node.standby().role().is_standby();
     for check in checks {
-        let result = check.run(node).await;
+        let result = match is_alone {
+            true => check.run_without_primary(node).await,
+            false => check.run(node).await,
+        };
         counters.for_check(probe, check).record(result.is_ok());
         results.push((check, result));
     }
@@ -68,7 +76,8 @@ pub async fn serve(
 
 /// The checks that `query` does not exclude. Unknown names exclude nothing.
 fn without_excluded(checks: Vec<Check>, query: &Query<'_>) -> Vec<Check> {
-    let mut excluded: Vec<_> = query.all("exclude").filter(|name| !name.is_empty()).collect();
+    let mut excluded: Vec<_> =
+        query.all("exclude").filter(|name| !name.is_empty() && *name != PRIMARY).collect();
     excluded.sort();
     excluded.dedup();
     let (known, unknown): (Vec<_>, Vec<_>) =
@@ -290,6 +299,38 @@ impl Check {
             NonLearner => Ok(()),
         }
     }
+
+    /// Runs the check on a standby, which passes without its primary and before its seed.
+    async fn run_without_primary(self, node: &Node) -> Result<(), String> {
+        match self {
+            DataCorruption if only_awaits_seed(node) => Ok(()),
+            LinearizableRead => {
+                // Unlike a range, this confirms the read index within the standby.
+                let request = MemberListRequest { linearizable: true };
+                let listed = node.member_list(&Caller::Internal, request).await;
+                listed.map_err(|error| error.message().to_owned())?;
+                match node.reporter().cannot_commit() {
+                    true => Err(CANNOT_COMMIT_REASON.to_owned()),
+                    false => Ok(()),
+                }
+            }
+            _ => self.run(node).await,
+        }
+    }
+}
+
+/// Whether the member rejects clients only because it has no data yet. A cluster with its own data
+/// that is given `--standby-of` by mistake must stay unready, so that a rolling update stops.
+fn only_awaits_seed(node: &Node) -> bool {
+    let (status, reporter) = (node.standby(), node.reporter());
+    let is_empty = match status.role() {
+        StandbyRole::Joining => status.revision == 1,
+        role => role == StandbyRole::Seeding,
+    };
+    is_empty
+        && node.info().alarms.is_empty()
+        && reporter.startup_wait().is_none()
+        && !reporter.divergence_status().is_rejecting
 }
 
 /// The checks of `/livez` or `/readyz`, or the single check that the path names.

@@ -4,17 +4,14 @@
 //!
 //! From its highest bits, the ID has a fixed tag (20 bits), the standby (20), and the attempt (24).
 
-const TAG: u64 = 0xfe7ce << 44;
-const TAG_MASK: u64 = !0 << 44;
+pub use coracle_api::standby::is_fence;
+use coracle_api::standby::{FENCE_TAG as TAG, FENCE_TAG_MASK as TAG_MASK};
+
 const ATTEMPT_MASK: u64 = (1 << 24) - 1;
 
 /// A fence of the standby with the ID `standby`.
 pub(crate) fn new(standby: u64, random: u64) -> u64 {
     TAG | (standby & !TAG_MASK & !ATTEMPT_MASK) | (random & ATTEMPT_MASK)
-}
-
-pub fn is_fence(id: u64) -> bool {
-    id & TAG_MASK == TAG
 }
 
 pub(crate) fn belongs_to(id: u64, standby: u64) -> bool {

@@ -82,10 +82,11 @@ impl EventDetector<'_> {
                 to.alarms.iter().filter(|it| !from.alarms.contains(it))
             {
                 let (alarm, name) = (alarm.alarm().as_str_name(), self.member_name(*member_id));
-                self.record(
-                    TimelineEventKind::Alarm,
-                    format!("The alarm {alarm} of {name} {verb}"),
-                );
+                let text = match alarm == "CORRUPT" && coracle_api::standby::is_fence(*member_id) {
+                    true => format!("A standby's fence {verb}"),
+                    false => format!("The alarm {alarm} of {name} {verb}"),
+                };
+                self.record(TimelineEventKind::Alarm, text);
             }
         }
         for entry in self.member.platform().journal().latest().into_iter().rev() {

@@ -36,6 +36,7 @@ use crate::front::credentials;
 use crate::front::slow_log::SlowLog;
 use crate::platform::can_reach_peer;
 use crate::security::expiry::CertificateExpiries;
+use crate::standby::StandbyMonitor;
 
 /// Number of entries from the tail of the Raft log that a report includes.
 const LOG_TAIL_ENTRIES: u64 = 5;
@@ -50,6 +51,7 @@ pub(crate) struct MemberReporter {
     pub(crate) audit: Arc<Audit>,
     pub(crate) certificate_expiries: CertificateExpiries,
     pub(crate) backup: BackupStatus,
+    pub(crate) standby: Arc<StandbyMonitor>,
     /// The `--join` URLs that belong to a different cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
     /// Advice for the operator. Set while the member has ignored `--force-new-cluster` and has no
@@ -79,6 +81,7 @@ impl MemberReporter {
             audit,
             certificate_expiries,
             backup: BackupStatus::default(),
+            standby: Arc::new(StandbyMonitor::new(config)),
             foreign_join_urls: Mutex::default(),
             ignored_force_advice: Mutex::default(),
             dry_runs: Arc::default(),
@@ -167,6 +170,7 @@ impl MemberReporter {
             certificates: self.certificate_expiries.get(),
             self_healing: self_healing_events(member),
             backup: self.backup.get().map(|(backup, _)| backup),
+            standby: self.standby.report(member),
         }
     }
 

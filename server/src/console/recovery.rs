@@ -24,6 +24,7 @@ pub(super) fn report(member: &Node) -> Recovery {
     let last = last.filter(RevisionRaise::raises_revision).map(|raise| RaisedRevision {
         cause: raise.cause().describe().to_owned(),
         is_from_copy: raise.cause() == RecoveryCause::Copy,
+        is_failover: raise.cause() == RecoveryCause::Failover,
         ago_ms: member.cluster_clock().cluster_time().saturating_sub(raise.unix_millis),
         former_revision: raise.former_revision,
         revision: raise.revision,

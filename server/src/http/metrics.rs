@@ -30,6 +30,7 @@ pub(super) fn metrics(service: &HttpService) -> Response<Bytes> {
     write_features(&mut page, &service.gates);
     service.certificate_expiries.metrics(&mut page);
     service.backup.metrics(&mut page);
+    service.standby.metrics(&mut page, member);
     write_dry_runs(&mut page, &service.dry_runs.lock());
     service.audit.metrics(&mut page);
     service.callers.metrics(&mut page);

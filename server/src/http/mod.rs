@@ -45,6 +45,7 @@ use crate::front::{HttpEndpoints, ListenerSettings};
 use crate::rpc::Router;
 use crate::security::browsers::{BrowserPolicy, BrowserRejection, is_cross_origin};
 use crate::security::expiry::CertificateExpiries;
+use crate::standby::StandbyMonitor;
 
 /// Serves the plain HTTP endpoints.
 pub(crate) struct HttpService {
@@ -60,6 +61,7 @@ pub(crate) struct HttpService {
     health: HealthCounters,
     certificate_expiries: CertificateExpiries,
     backup: BackupStatus,
+    standby: Arc<StandbyMonitor>,
     dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     audit: Arc<Audit>,
     gates: FeatureGates,
@@ -91,6 +93,7 @@ impl HttpService {
             gates: config.gates.clone(),
             certificate_expiries: reporter.certificate_expiries.clone(),
             backup: reporter.backup.clone(),
+            standby: reporter.standby.clone(),
             dry_runs: reporter.dry_runs.clone(),
             audit: reporter.audit.clone(),
             extensive_metrics: http.extensive_metrics,

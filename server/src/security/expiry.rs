@@ -8,6 +8,8 @@ use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::MetricsPage;
 use coracle_net::tls::{TlsFlags, earliest_expiring_validity};
 
+use crate::config::StandbyConfig;
+
 /// The cache lifetime. The certificate files are then read again, because they may have been
 /// rotated.
 const CACHE_TTL: Duration = Duration::from_secs(5);
@@ -23,7 +25,11 @@ struct ExpiryCache {
 }
 
 impl CertificateExpiries {
-    pub(crate) fn new(clients: &TlsFlags, peers: &TlsFlags) -> CertificateExpiries {
+    pub(crate) fn new(
+        clients: &TlsFlags,
+        peers: &TlsFlags,
+        standby: Option<&StandbyConfig>,
+    ) -> CertificateExpiries {
         let mut files = Vec::new();
         for (side, prefix) in [(clients, "--"), (peers, "--peer-")] {
             let own = if side.auto { "auto-tls" } else { "cert-file" };
@@ -34,6 +40,12 @@ impl CertificateExpiries {
             ];
             let given = named.into_iter().filter(|(_, path)| !path.is_empty());
             files.extend(given.map(|(flag, path)| (path.clone(), format!("{prefix}{flag}"))));
+        }
+        if let Some(StandbyConfig { tls, .. }) = standby {
+            let named = [("cert-file", &tls.certificate), ("trusted-ca-file", &tls.trusted_ca)];
+            for (flag, path) in named {
+                files.extend(path.clone().map(|path| (path, format!("--standby-{flag}"))));
+            }
         }
         let shared = ExpiryCache { files, cached: Mutex::default() };
         shared.refresh();

@@ -68,7 +68,7 @@ impl TlsSetup {
             client_acceptor: acceptor(&client_urls, &clients, ListenerKind::Clients)?,
             peer_acceptor: acceptor(&config.listen_peer_urls, &peers, ListenerKind::Peers)?,
             peer_connector: Connector::for_peers(&peers, &policy)?,
-            expiries: CertificateExpiries::new(&clients, &peers),
+            expiries: CertificateExpiries::new(&clients, &peers, config.standby.as_ref()),
         })
     }
 }

@@ -16,7 +16,7 @@ use coracle_net::urls::Address;
 use rustix::fs::{Access, access};
 
 use super::startup_log;
-use super::{ServeError, listen};
+use super::{ServeError, listen, standby_setup};
 use crate::backup;
 use crate::callers::LimitsFile;
 use crate::config::{Config, private_tmp};
@@ -35,6 +35,7 @@ pub fn check_settings(config: &Config) -> Result<String> {
         limits.transpose().map(drop).map_err(|error| ServeError::Limits(error).into()),
         backup::destination(config).map(drop).map_err(|error| ServeError::Backup(error).into()),
         check_tls(config),
+        check_standby(config),
         check_crl("client-crl-file", &config.tls.client.crl_file),
         check_crl("peer-crl-file", &config.tls.peer.crl_file),
         check_addresses(config),
@@ -56,6 +57,13 @@ fn check_tls(config: &Config) -> Result<()> {
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let scratch_config = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
     Ok(TlsSetup::new(&scratch_config).map(drop).map_err(ServeError::Tls)?)
+}
+
+fn check_standby(config: &Config) -> Result<()> {
+    // The connections need a runtime, but are not opened unless it runs.
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let _context = runtime.enter();
+    Ok(standby_setup(config).map(drop)?)
 }
 
 fn check_crl(flag: &str, path: &str) -> Result<()> {

@@ -57,6 +57,7 @@ mod services;
 mod settings;
 mod snapshots;
 mod standby;
+mod standby_operations;
 mod startup;
 mod stopping;
 mod takeover;

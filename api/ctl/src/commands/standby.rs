@@ -83,9 +83,7 @@ async fn status(context: &Context<'_>) -> Result<(), Failure> {
         true => print_json(context, &to_json(&status)),
         false => describe(context, &status).iter().for_each(|line| context.print(line)),
     }
-    let is_failing =
-        status.role().is_standby() && !(status.is_connected && status.problem.is_empty());
-    if is_failing { Err(Failure::silent()) } else { Ok(()) }
+    if status.is_failing() { Err(Failure::silent()) } else { Ok(()) }
 }
 
 fn to_json(status: &StandbyStatus) -> Value {
@@ -131,7 +129,7 @@ fn describe(context: &Context<'_>, status: &StandbyStatus) -> Vec<String> {
             status.primary_cluster_id, status.primary_version
         );
     }
-    if let Some(promotion) = status.promotion.as_ref().filter(|_| !status.role().is_standby()) {
+    if let Some(promotion) = status.current_promotion() {
         let how = if promotion.is_failover { "failover" } else { "switchover" };
         add(
             "Promoted",
@@ -146,10 +144,7 @@ fn describe(context: &Context<'_>, status: &StandbyStatus) -> Vec<String> {
     } else if status.role().is_standby() {
         add("Primary", primary);
     }
-    if matches!(
-        status.role(),
-        StandbyRole::Following | StandbyRole::Switching | StandbyRole::Stopped
-    ) {
+    if status.role().is_seeded() {
         let lag = humanize_duration(Duration::from_millis(status.lag_millis));
         let revisions = plural(status.lag_revisions().unsigned_abs(), "revision");
         add(

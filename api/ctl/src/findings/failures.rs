@@ -17,7 +17,7 @@ const SLOW_P99_MS: f64 = 150.0;
 pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let each = |(member, recent)| {
         [
-            check_failed_calls(member, recent),
+            check_failed_calls(observation, member, recent),
             check_failed_proposals(member, recent),
             check_slow_commits(member, recent),
         ]
@@ -30,7 +30,11 @@ fn format_fraction(share: Fraction) -> String {
 }
 
 /// Reports the RPC method with the most failed calls.
-fn check_failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warning> {
+fn check_failed_calls(
+    observation: &Observation,
+    member: &Member,
+    recent: &RecentActivity,
+) -> Option<Warning> {
     let matters =
         |it: &&FailedCalls| it.share.count >= MIN_FAILURES_PER_MINUTE && it.share.exceeds(1);
     let all = recent.minute.failed_calls.iter().filter(matters);
@@ -47,8 +51,15 @@ fn check_failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warnin
             "Membership changes are rejected without a leader, and until the members have been \
              connected for a few seconds. A member with --join retries automatically."
         }
+        "ResourceExhausted" if observation.is_standby() => {
+            "The primary's quota is exhausted, a message is too large, or a limit rejected them."
+        }
         "ResourceExhausted" => {
             "The quota is exhausted, a message is too large, or a limit rejected them."
+        }
+        "Unavailable" if observation.is_fenced() => "A standby has fenced this cluster.",
+        "Unavailable" if observation.is_standby() => {
+            "The standby had no leader or no connection to its primary, or the primary failed them."
         }
         "Unavailable" => "The member had no leader, or a write was not committed in time.",
         "DeadlineExceeded" => "They exceeded their clients' deadlines.",

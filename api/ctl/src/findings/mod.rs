@@ -9,12 +9,14 @@ pub mod display;
 mod divergence;
 mod dry_runs;
 mod failures;
+mod fence;
 pub mod kind;
 pub mod leadership;
 pub mod observation;
 mod reachability;
 mod recovery;
 mod space;
+pub mod standby;
 #[cfg(test)]
 mod tests;
 pub mod warnings;

@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 
-use coracle_api::console::{Cluster, Member, RecentActivity, Report, RoundTrip};
+use coracle_api::console::{Cluster, Member, RecentActivity, Report, RoundTrip, Standby};
+use coracle_api::raft::Role;
+use coracle_api::standby::is_fence;
 
 use super::clocks;
 
@@ -78,6 +80,35 @@ impl Observation {
 
     pub fn has_alarm(&self, name: &str) -> bool {
         self.alarms().iter().any(|(_, alarm)| alarm == name)
+    }
+
+    /// Whether the member ID of an alarm is that of a standby's fence.
+    pub fn is_fence(&self, alarm: &(u64, String)) -> bool {
+        alarm.1 == "CORRUPT" && is_fence(alarm.0) && self.member(alarm.0).is_none()
+    }
+
+    /// Whether a standby has fenced this cluster.
+    pub fn is_fenced(&self) -> bool {
+        self.alarms().iter().any(|alarm| self.is_fence(alarm))
+    }
+
+    /// The best view of the replication from a primary: the leader's, which the others copy.
+    pub fn standby(&self) -> Option<&Standby> {
+        let all = self.reports().filter_map(|(_, report)| Some((report, report.standby.as_ref()?)));
+        let rank = |(report, standby): &(&Report, &Standby)| {
+            let leads = report.role == Role::Leader && report.leader.is_some();
+            (leads, !standby.status.endpoints.is_empty(), report.applied)
+        };
+        all.max_by_key(rank).map(|(_, standby)| standby)
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.standby().is_some_and(|standby| standby.status.role().is_standby())
+    }
+
+    /// Whether the cluster is a standby that serves at most serializable reads.
+    pub fn lacks_primary(&self) -> bool {
+        self.is_standby() && self.standby().is_some_and(|standby| !standby.status.is_connected)
     }
 
     /// Whether key reads may be stale, because the member that serves them has no leader. The demo

@@ -10,7 +10,7 @@ use super::warnings::{Warning, warning};
 
 const DAY_MS: u64 = 86_400_000;
 /// How long a recovery is reported.
-const RECOVERY_NOTICE_MS: u64 = 30 * DAY_MS;
+pub(super) const RECOVERY_NOTICE_MS: u64 = 30 * DAY_MS;
 
 pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let mut all = Vec::from_iter(check_last_recovery(observation));
@@ -26,11 +26,19 @@ pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
 fn check_last_recovery(observation: &Observation) -> Option<Warning> {
     let last = observation.newest_report()?.recovery.last.as_ref()?;
     let (cause, ago) = (escape_hidden(&last.cause), format_seconds(last.ago_ms / 1_000));
-    let advice = format!(
-        "Any writes after revision {} are lost, so check them against your applications or a \
-         backup. The revision was raised to {}, and earlier ones are compacted.",
-        last.former_revision, last.revision
-    );
+    let (former, raised) = (last.former_revision, last.revision);
+    let loss = match last.is_failover {
+        true => format!(
+            "Any writes at the former primary after revision {former} are missing here. If its \
+             data survives, `coracle utl diff` shows them."
+        ),
+        false => format!(
+            "Any writes after revision {former} are lost, so check them against your applications \
+             or a backup."
+        ),
+    };
+    let advice =
+        format!("{loss} The revision was raised to {raised}, and earlier ones are compacted.");
     let found = warning(FindingKind::Recovery, format!("The cluster {cause} {ago} ago"), advice);
     // An operator who has restored or forced the cluster already knows.
     let is_known = !last.is_from_copy || last.ago_ms >= DAY_MS;

@@ -36,12 +36,16 @@ pub(super) fn check_quota(observation: &Observation) -> Option<Warning> {
     let (member, report) =
         observation.reports().max_by_key(|(_, report)| percent_of_quota(report))?;
     let is_raised = observation.has_alarm("NOSPACE");
+    if observation.is_standby() {
+        return check_standby_quota(observation, member, report, is_raised);
+    }
     let usage = dominant_usage(observation, report);
     let remedy = remedy(observation, &report.disk, usage);
     let mut finding = if is_raised {
         let title = "The quota is exhausted (NOSPACE): puts are rejected";
-        warning(FindingKind::NoSpace, title.into(), remedy + " The last command disarms the alarm.")
-            .critical()
+        let last =
+            if observation.is_fenced() { "" } else { " The last command disarms the alarm." };
+        warning(FindingKind::NoSpace, title.into(), remedy + last).critical()
     } else {
         let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
         let title = format!("{} is using {percent} % of its quota", member_name(member));
@@ -56,7 +60,26 @@ pub(super) fn check_quota(observation: &Observation) -> Option<Warning> {
             finding.with_command(&contact, &format!("compact --physical {}", newest.revision));
     }
     finding = finding.with_command(&contact, "defrag --cluster");
-    Some(if is_raised { finding.with_command(&contact, "alarm disarm") } else { finding })
+    Some(if is_raised { finding.with_disarm_command(observation) } else { finding })
+}
+
+/// A standby ignores its quota until it is promoted, and would forward a compaction to its primary.
+fn check_standby_quota(
+    observation: &Observation,
+    member: &Member,
+    report: &Report,
+    is_raised: bool,
+) -> Option<Warning> {
+    let percent = percent_of_quota(report).filter(|_| is_raised || is_nearly_full(report))?;
+    let title = format!("{} is using {percent} % of its quota", member_name(member));
+    let advice = format!(
+        "A standby stores all that its primary has, but after a promotion it rejects puts at \
+         100 %. Raise --quota-backend-bytes to at least the primary's, and defragment. {}",
+        long_term_remedy(observation)
+    );
+    let finding = warning(FindingKind::Quota, title, advice)
+        .with_command(&usable_endpoint(observation), "defrag --cluster");
+    Some(if is_raised { finding.with_disarm_command(observation) } else { finding })
 }
 
 /// What occupies most of a database's space.
@@ -120,6 +143,9 @@ fn has_auto_compaction(observation: &Observation) -> bool {
 
 fn long_term_remedy(observation: &Observation) -> &'static str {
     match has_auto_compaction(observation) {
+        _ if observation.is_standby() => {
+            "A standby compacts only when its primary does, so keep less history there."
+        }
         true => "To keep less history, shorten --auto-compaction-retention.",
         false if observation.newest_report().is_some_and(|it| it.compact_revision > 0) => {
             "If a client compacts, as Kubernetes does, check its interval and the current keys. \
@@ -160,7 +186,8 @@ fn check_growth(observation: &Observation) -> Option<Warning> {
         format_seconds(growth.seconds),
         long_term_remedy(observation)
     );
-    let may_end = growth.seconds < SUSTAINED_GROWTH_SECONDS || has_auto_compaction(observation);
+    let may_end = growth.seconds < SUSTAINED_GROWTH_SECONDS
+        || has_auto_compaction(observation) && !observation.is_standby();
     Some(
         warning(FindingKind::Growth, title, advice)
             .downgrade_to_note_if(may_end)

@@ -1,6 +1,7 @@
 //! Tests of the findings derived from members' recent activity.
 
 mod reports;
+mod standby;
 
 use coracle_api::console::*;
 use coracle_api::raft::Role;

@@ -13,7 +13,8 @@ pub use super::kind::FindingKind;
 use super::leadership::{LeaderStatus, leader_status, requester_name};
 use super::observation::{Observation, Trend};
 use super::{
-    audit, backup, callers, causes, clocks, divergence, dry_runs, failures, reachability, space,
+    audit, backup, callers, causes, clocks, divergence, dry_runs, failures, fence, reachability,
+    space, standby,
 };
 
 /// A disk counts as slow if its mean latency over several fsyncs reaches this threshold. etcd
@@ -127,6 +128,14 @@ impl Warning {
         finding.with_command(contact, &format!("member remove {:x}", member.id))
     }
 
+    /// Adds the command that disarms all alarms, unless it would also lift a fence.
+    pub(super) fn with_disarm_command(self, observation: &Observation) -> Warning {
+        match observation.is_fenced() {
+            true => self,
+            false => self.with_command(&usable_endpoint(observation), "alarm disarm"),
+        }
+    }
+
     pub(super) fn with_tool_command(
         mut self,
         tool: &str,
@@ -161,6 +170,8 @@ pub fn warnings(observation: &Observation) -> Vec<Warning> {
     .into_iter()
     .flatten()
     .collect();
+    all.extend(standby::findings(observation));
+    all.extend(fence::findings(observation));
     all.extend(backup::findings(observation));
     all.extend(dry_runs::findings(observation));
     all.splice(0..0, divergence::findings(observation));
@@ -370,19 +381,17 @@ pub fn is_nearly_full(report: &Report) -> bool {
 }
 
 fn check_corrupt_alarm(observation: &Observation) -> Option<Warning> {
-    observation.has_alarm("CORRUPT").then(|| {
+    let is_corrupt = |alarm: &(u64, String)| alarm.1 == "CORRUPT" && !observation.is_fence(alarm);
+    observation.alarms().iter().any(is_corrupt).then(|| {
         let advice = "The members' data has diverged. Stop the member whose hash differs, compare \
                       its keys with coracle utl diff, and move its data aside. Then disarm the \
                       alarm and start that member: it cannot fetch the data while the alarm is \
                       active.";
-        warning(
-            FindingKind::Corrupt,
-            "The CORRUPT alarm is active: writes are rejected".into(),
-            advice,
-        )
-        .critical()
-        .with_command(&usable_endpoint(observation), "endpoint hashkv --cluster -w table")
-        .with_command(&usable_endpoint(observation), "alarm disarm")
+        let title = "The CORRUPT alarm is active: writes are rejected".to_owned();
+        let finding = warning(FindingKind::Corrupt, title, advice)
+            .critical()
+            .with_command(&usable_endpoint(observation), "endpoint hashkv --cluster -w table");
+        finding.with_disarm_command(observation)
     })
 }
 
@@ -435,11 +444,14 @@ fn check_slow_requests(observation: &Observation) -> Option<Warning> {
             format_phases(spent)
         ),
     };
-    let advice = if slowest.method.contains("Range") && !slowest.method.contains("Delete") {
+    let mut advice = if slowest.method.contains("Range") && !slowest.method.contains("Delete") {
         spent + "Paginate large ranges (--limit), and check the leader and the links."
     } else {
         spent + "Check the leader, the disks and the links."
     };
+    if observation.is_standby() {
+        advice += " On a standby, writes and linearizable reads also wait for the primary.";
+    }
     // On a busy machine, it is normal for up to 1 % of requests to be slow.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);

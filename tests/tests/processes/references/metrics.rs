@@ -1,5 +1,5 @@
-//! Generates `docs/metrics.md` from the `/metrics` output of a member with a backup, and from the
-//! edge's source code.
+//! Generates `docs/metrics.md` from the `/metrics` output of a member with a backup and of its
+//! standby, and from the edge's source code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,6 +9,8 @@ use anyhow::{Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::wait::eventually;
 use regex::Regex;
+
+use crate::standby_operations::{ctl, start_standby, wait_for_metric};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -26,7 +28,8 @@ const BACKUP_PREFIX: &str = "coracle_backup_";
 /// The label values of the certificate metrics. They are listed by hand, because a member reports
 /// only the flags that it was given.
 const CERTIFICATE_LABELS: &str = "`flag`: `--cert-file` or `--auto-tls`, `--client-cert-file`, \
-                                  `--trusted-ca-file`, and the same with `--peer-`";
+                                  `--trusted-ca-file`, and the same with `--peer-`; \
+                                  `--standby-cert-file`, `--standby-trusted-ca-file`";
 
 struct Metric {
     name: String,
@@ -99,6 +102,15 @@ fn check_rules(page: &str) -> Result<()> {
     Ok(())
 }
 
+/// The pages of a standby of `primary` before and after a failover, and of the fenced `primary`.
+fn standby_pages(primary: &Cluster) -> Result<String> {
+    let standby = start_standby(primary, 1, &[])?;
+    let following = wait_for_metric(&standby, "coracle_standby_connected 1")?;
+    ctl(&standby, "standby failover --force")?;
+    let promoted = wait_for_metric(&standby, "coracle_standby_lost_revisions")?;
+    Ok(following + &promoted + &wait_for_metric(primary, "coracle_fenced 1")?)
+}
+
 #[test]
 fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -122,11 +134,19 @@ fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
         ensure!(metric.labels == "`flag`: `--peer-auto-tls`", "{} has other labels", metric.name);
         metric.labels = CERTIFICATE_LABELS.to_owned();
     }
+    let standby_pages = standby_pages(&cluster)?;
+    let mut standby = parse_coracle_metrics(&standby_pages)?;
+    let mut names = BTreeSet::new();
+    standby.retain(|it| {
+        (it.name.starts_with("coracle_standby_") || it.name == "coracle_fenced")
+            && names.insert(it.name.clone())
+    });
     let text = INTRODUCTION.to_owned()
         + &section("Storage and repairs", general)
         + &section("Clients and limits", clients)
         + &section("Only with TLS, for each flag that gives a certificate", certificates)
         + &section("Only in a cluster with a backup", backup)
+        + &section("Only on a standby, a promoted standby or a fenced primary", standby)
         + &section("Only at the edge", edge_metrics()?);
 
     // Catch metrics that a member serves only in another state or with other flags.
@@ -136,6 +156,6 @@ fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
             ensure!(text.contains(&found[1]), "this test's member does not serve {}", &found[1]);
         }
     }
-    check_rules(&page)?;
+    check_rules(&(page + &standby_pages))?;
     super::expect_doc_up_to_date("metrics.md", &text)
 }
