@@ -156,8 +156,11 @@ fn Views(props: &ViewsProps) -> Html {
         onidentity.emit(it.clone())
     });
     let is_unreachable = error.is_some();
-    let is_stale =
-        location.view != View::Overview && observation.as_ref().is_some_and(|it| it.may_be_stale());
+    let staleness = match observation.as_ref().filter(|_| location.view != View::Overview) {
+        Some(it) if it.may_be_stale() => Some(strings::MAY_BE_STALE),
+        Some(it) if it.lacks_primary() => Some(strings::standby::MAY_BE_STALE),
+        _ => None,
+    };
     let content = match (location.view, observation) {
         (View::Overview, Some(observation)) => {
             html! {
@@ -191,8 +194,8 @@ fn Views(props: &ViewsProps) -> Html {
     html! {
         <ContextProvider<Access> context={access}>
             if let Some(error) = &error { { outage_banner(error, age_secs) } }
-            if is_stale && !is_unreachable {
-                <p class="banner is-bad outage" role="alert">{ strings::MAY_BE_STALE }</p>
+            if let Some(staleness) = staleness.filter(|_| !is_unreachable) {
+                <p class="banner is-bad outage" role="alert">{ staleness }</p>
             }
             <div class={classes!("views", is_unreachable.then_some("is-old"))}>{ content }</div>
         </ContextProvider<Access>>

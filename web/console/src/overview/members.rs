@@ -123,7 +123,11 @@ fn cells(report: &Report, trend: Trend, problem: Option<String>) -> Html {
 fn totals(observation: &Observation) -> Html {
     let Some(newest) = observation.newest_report() else { return html! {} };
     let reports = || observation.reports().map(|(_, report)| report);
-    let mut alarms: Vec<_> = observation.alarms().iter().map(|(_, name)| name.as_str()).collect();
+    let alarms = observation.alarms().iter().map(|alarm| match observation.is_fence(alarm) {
+        true => strings::standby::FENCE_ALARM,
+        false => alarm.1.as_str(),
+    });
+    let mut alarms = Vec::from_iter(alarms);
     alarms.sort_unstable();
     alarms.dedup();
     let expires = reports().flat_map(|it| &it.certificates).map(|it| it.expires).min();

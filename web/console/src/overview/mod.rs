@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`findings`] | the health summary and the findings |
+//! | [`standby`] | the replication from a primary, or its fence |
 //! | [`stats`], [`trends`] | the four statistics, and their cards with charts |
 //! | [`members`], [`panels`] | the ring and the table, and the popover of a member or a link |
 //! | [`recent_events`] | the latest events |
@@ -13,6 +14,7 @@ pub(crate) mod findings;
 mod members;
 mod panels;
 mod recent_events;
+mod standby;
 pub(crate) mod stats;
 mod trends;
 mod usage;
@@ -72,6 +74,7 @@ pub(super) fn Overview(
                 <Findings health={health.clone()} all={findings::all_findings(observation)}
                     {is_unreachable}
                     is_restricted={observation.cluster.is_restricted} />
+                { standby::card(observation) }
                 { trends::cards(observation, &activity.charts, backup_lag) }
                 <div class="present">
                     { members::members(observation, &actions) }

@@ -147,10 +147,16 @@ fn health_with_leader(observation: &Observation, leader: &Member, followers: usi
         observation.member(observation.cluster.viewpoint).and_then(|member| member.report.as_ref());
     let with_problem = |verdict, cause| Health::new(verdict, format!("{cause}. {leads}."));
     let reach = match count {
+        _ if observation.is_fenced() => {
+            return with_problem("Clients are rejected.", "A standby has fenced this cluster");
+        }
+        _ if observation.lacks_primary() => {
+            return with_problem("Writes fail.", "This standby does not follow its primary");
+        }
         _ if observation.has_alarm("CORRUPT") => {
             return with_problem("Writes are rejected.", "The CORRUPT alarm is raised");
         }
-        _ if observation.has_alarm("NOSPACE") => {
+        _ if observation.has_alarm("NOSPACE") && !observation.is_standby() => {
             return with_problem("Puts are rejected.", "The database is out of space (NOSPACE)");
         }
         _ if is_stalled(leader) || followers.saturating_sub(stalled) <= count / 2 => {
@@ -162,6 +168,7 @@ fn health_with_leader(observation: &Observation, leader: &Member, followers: usi
     };
     let verdict = match local.is_some_and(|local| local.leader != Some(leader.id)) {
         true => format!("Writes work, but not through {}.", requester_name(observation)),
+        false if observation.is_standby() => "Writes go to the primary.".to_owned(),
         false => "Writes work.".to_owned(),
     };
     Health::new(verdict, format!("{leads}, and {reach}."))

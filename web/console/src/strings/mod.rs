@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`health`] | the summary that says whether writes work |
 //! | [`overview`] | the labels of the overview |
+//! | [`standby`] | the state of a standby, and of its fence |
 //! | [`charts`] | the strings of charts and events |
 //! | [`permissions`] | the messages for users who lack a permission |
 //! | [`logout`] | what became of the token at a logout |
@@ -23,6 +24,7 @@ pub(crate) mod keys;
 pub(crate) mod logout;
 pub(crate) mod overview;
 pub(crate) mod permissions;
+pub(crate) mod standby;
 pub(crate) mod values;
 
 use coracle_api::console::{Member, ProcessState};
