@@ -110,6 +110,23 @@ networkPolicy:
 #   # A Secret with age's private key under "identity". Starting from an encrypted backup needs it.
 #   identitySecret: coracle-age
 
+# `endpoints` makes the release a standby of another etcd or Coracle cluster. A standby has its
+# primary's users, so rootPassword.secret must hold the password of the primary's root.
+# standby:
+#   # Optional. True insists on a primary. False allows blank keys, and drops the primary after a
+#   # promotion.
+#   enabled: true
+#   # The primary's client URLs.
+#   endpoints: [https://10.0.0.1:2379, https://10.0.0.2:2379, https://10.0.0.3:2379]
+#   # A Secret with the primary's CA in ca.crt.
+#   caSecret: primary-ca
+#   # A Secret with a client certificate for the primary in tls.crt and tls.key.
+#   certificateSecret: primary-client
+#   # A Secret with the password of `user` under `passwordKey`. The user needs the role root.
+#   passwordSecret: coracle-root
+#   passwordKey: password
+#   user: root
+
 # Limits for callers, as in --limits-file. A change needs no restart.
 limits:
   mode: enforce

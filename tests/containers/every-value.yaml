@@ -17,6 +17,13 @@ backup:
     - age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87
     - age17p3h2r34dp3nrjse2q9j2qwjmmjyut83uuv275da2ke2wffpwgqsr64u8h
   identitySecret: age
+standby:
+  endpoints: ["https://192.0.2.1:2379"]
+  caSecret: primary-ca
+  certificateSecret: primary-client
+  passwordSecret: primary-password
+  passwordKey: other
+  user: standby
 console: { write: true }
 prometheus: { labels: { release: monitoring } }
 admissionPolicy: true

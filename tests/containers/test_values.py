@@ -27,6 +27,7 @@ BACKUP = "backup:\n  claim: backups\n  "
 ENCRYPTED = f"{BACKUP}encryptTo: [{AGE_KEY}]\n  identitySecret: age"
 TLS = "tls: {secret: a}\n"
 PASSWORD = "rootPassword: {secret: a}\n"
+STANDBY = "standby:\n  endpoints: ['https://a:2379', 'https://[::1]:2379']\n  "
 RULE = "limits:\n  rules:\n  - user: batch\n    "
 NODE_POOL = """affinity:
   nodeAffinity:
@@ -58,6 +59,14 @@ SPELLINGS = {
     f"{RULE}bytes-per-second: 1.5Mi": "bytes-per-second: 1.5MiB\n",
     f"{RULE}requests-per-second: 0.5": "requests-per-second: 0.5\n",
     f"{RULE}watchers: 0": "watchers: 0\n",
+    STANDBY: '"--standby-of=https://a:2379,https://[::1]:2379"',
+    "standby: {endpoints: 'http://a:1, http://b:1'}": '"--standby-of=http://a:1,http://b:1"',
+    f"{STANDBY}caSecret: ca": "--standby-trusted-ca-file=/etc/coracle/standby-ca/ca.crt",
+    f"{STANDBY}certificateSecret: b": "mountPath: /etc/coracle/standby-certificate,",
+    f"{STANDBY}passwordSecret: b\n  passwordKey: c": '[{"key":"c","path":"password"}]',
+    f"{STANDBY}passwordSecret: b\n  user: copy": '"--standby-user=copy"',
+    f"{STANDBY}enabled: true": '"/readyz?exclude=primary"',
+    "extraArgs: ['--standby-of=http://a:1']": '"/readyz?exclude=primary"',
     "startFromSnapshot: true": "--start-from-snapshot\n",
     "extraArgs: [--snapshot-count, 1000000]": '- "1000000"\n',
     "extraArgs: [-enable-pprof, --log-level, WARN, --scrub-interval=7d]": "--scrub-interval=7d",
@@ -118,6 +127,7 @@ DEFAULTS = [
     "backup: {enabled: false, s3: '', startFromBackup: null, encryptTo: null}",
     "service: {type: null}\nserviceAccount: {create: 'false'}",
     "service: {type: ''}",
+    "standby: {enabled: 'false', endpoints: '', caSecret: ''}",
     "extraArgs:\nextraEnv:\npodLabels:\ntolerations:\naffinity:\nfullnameOverride:",
     "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: []}",
     "startFromSnapshot: 'false'\nadmissionPolicy: 'false'\nconsole: {enabled: 'false'}",
@@ -206,6 +216,12 @@ FATAL = {
     "limits: {rules: [{user: a}, {user: '*'}, {user: b, address: '::1'}]}": "rule 2 matches first",
     "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
     "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
+    "standby: {endpoints: ['10.0.0.1:2379']}": "not a client URL",
+    "standby: {endpoints: ['http://shop-coracle.default.svc:2379']}": "is this release",
+    "standby: {endpoints: ['http://a:1'], caSecret: ca}": "use https",
+    f"{STANDBY}user: copy": "standby.user has no password",
+    f"{STANDBY}\nextraEnv: [{{name: ETCD_STANDBY_OF, value: a}}]": "set standby.endpoints instead",
+    f"{STANDBY}caSecret: a\nextraVolumes: [{{name: standby-ca}}]": "volume called standby-ca",
     "extraArgs: [--force-new-cluster]": "separate cluster",
     "extraArgs: [--force-new-cluster]\nreplicas: 1\nimage: {tag: 99.0.0}": "separate cluster",
     "extraEnv: [{name: ETCD_FORCE_NEW_CLUSTER, value: 'true'}]": "separate cluster",
@@ -246,6 +262,8 @@ UNUSUAL = [
     "limits: {rules: [{user: a, address: '::1'}, {user: a}, {user: '*'}, {address: '*'}]}",
     "limits: {rules: [{user: '*'}, {certificate: '*.a'}, {certificate: '*'}]}\ntls: {secret: a}",
     "affinity: {podAntiAffinity: {}, comment: a}",
+    "standby: {endpoints: ['http://shop-coracle.east.svc:2379', '$(PRIMARY)']}",
+    f"{PASSWORD}{STANDBY}passwordSecret: a",
 ]
 # Values with which the pods can run only in some setups, and a part of their warning.
 RISKY = {
@@ -273,6 +291,8 @@ RISKY = {
     "extraArgs: [--name=etcd]": "same for all members",
     "extraArgs: ['--initial-advertise-peer-urls=http://etcd:2380']": "same for all members",
     "extraEnv: [{name: POD, value: a}]": "member's name",
+    # The members' certificate is root's.
+    f"{STANDBY}passwordSecret: a": "needs root's rights to rejoin",
     # A sidecar forwards the connections.
     "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']": "loopback",
     "extraArgs: ['--listen-metrics-urls=http://localhost:9090']": "loopback",
@@ -296,6 +316,9 @@ DECISIVE = [
     ("rootPassword.key", PASSWORD),
     ("backup", ""),
     ("backup.credentialsSecret", "backup: {s3: 's3://bucket'}"),
+    ("standby", ""),
+    ("standby.endpoints", ""),
+    ("standby.caSecret", STANDBY),
     ("auditLog", ""),
     ("limits.rules", ""),
     ("startFromSnapshot", ""),
@@ -315,6 +338,12 @@ DEFEATED = {
     "rootPassword: {secrte: a}": "secrte",
     f"{BACKUP}identitySecret: age\n  encryptTo: []": "set backup.encryptTo",
     f"{BACKUP}encryptTo: ['']": "encryptTo",
+    "standby: {enabled: true}": "standby.enabled has no effect",
+    "standby: {caSecret: a}": "standby.caSecret has no effect",
+    f"{STANDBY}passwordKey: a": "standby.passwordKey has no effect",
+    f"{PASSWORD}{STANDBY}": "rootPassword.secret enables nothing",
+    f"{STANDBY}\nextraArgs: ['--standby-of=http://b:1']": "set standby.endpoints instead",
+    "extraArgs: [--standby-trusted-ca-file=/a]": "no effect without --standby-of",
     "podSecurityContext: {runAsNonroot: true}": "runAsNonroot",
     "networkPolicy: {enabled: false, allowFrom: []}": "allowFrom has no effect",
     "networkPolicy: {allowFrom: [{podSelector: {matchLabel: {a: b}}}]}": "matchLabel",

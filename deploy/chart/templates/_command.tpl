@@ -86,6 +86,25 @@ Its address is not checked, because the name server learns a new pod's address l
 {{- end }}
 {{- end }}
 
+{{- with .Values.standby }}
+{{- if .endpoints }}
+- {{ print "--standby-of=" .endpoints | quote }}
+{{- if .caSecret }}
+- --standby-trusted-ca-file=/etc/coracle/standby-ca/ca.crt
+{{- end }}
+{{- if .certificateSecret }}
+- --standby-cert-file=/etc/coracle/standby-certificate/tls.crt
+- --standby-key-file=/etc/coracle/standby-certificate/tls.key
+{{- end }}
+{{- if .passwordSecret }}
+- --standby-password-file=/etc/coracle/standby-password/password
+{{- end }}
+{{- with .user }}
+- {{ print "--standby-user=" . | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- if .Values.auditLog }}
 - --audit-log=stdout
 {{- end }}

@@ -160,6 +160,12 @@ except for those that disable a protection; _protective_flags.tpl has most of th
   "backup-compress" "backup.compress"
   "backup-encrypt-to" "backup.encryptTo"
   "backup-identity" "backup.identitySecret"
+  "standby-of" "standby.endpoints"
+  "standby-trusted-ca-file" "standby.caSecret"
+  "standby-cert-file" "standby.certificateSecret"
+  "standby-key-file" "standby.certificateSecret"
+  "standby-password-file" "standby.passwordSecret"
+  "standby-user" "standby.user"
   "audit-log" "auditLog"
   "console-write" "console.write"
 -}}

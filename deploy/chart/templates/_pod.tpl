@@ -15,6 +15,9 @@
 {{- if .Values.rootPassword.secret }}{{ $_ := set $paths "root" "/etc/coracle/root" }}{{ end -}}
 {{- if .Values.backup.claim }}{{ $_ := set $paths "backup" "/var/backups/coracle" }}{{ end -}}
 {{- if .Values.backup.identitySecret }}{{ $_ := set $paths "identity" "/etc/coracle/backup" }}{{ end -}}
+{{- range $volume, $_ := include "coracle.standbyVolumes" . | fromJson -}}
+  {{- $_ = set $paths $volume (print "/etc/coracle/" $volume) -}}
+{{- end -}}
 {{- $names := keys $paths -}}
 {{- range .Values.extraVolumes -}}
   {{- /* The StatefulSet's claim replaces a volume called data. */ -}}

@@ -107,6 +107,7 @@ Takes the root context and the installed container. A plain upgrade forgets all 
 {{- range list
   (dict "flag" "backup-to" "value" "backup.s3 or backup.claim" "off" "backup.enabled=false" "isOff" $hasNoBackup)
   (dict "flag" "backup-encrypt-to" "value" "backup.encryptTo" "off" "it to []" "isOff" (or $hasNoBackup (hasKey $values.backup "encryptTo")))
+  (dict "flag" "standby-of" "value" "standby.endpoints" "off" "standby.enabled=false" "isOff" (eq (toJson $values.standby.enabled) "false"))
   (dict "flag" "audit-log" "value" "auditLog" "off" "auditLog=false" "isOff" (hasKey $values "auditLog"))
 -}}
   {{- $isKept := or (hasKey $root.Settings .flag) (include "coracle.hasExtraFlag" (list $values .flag)) -}}

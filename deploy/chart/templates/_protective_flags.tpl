@@ -4,7 +4,7 @@ backup flag. The state and its settings are those of _flags.tpl.
 */}}
 
 {{- define "coracle.isProtective" -}}
-{{- if regexMatch `^(backup-.+|start-from-.+|root-password-file|audit-log|limits-file|join-cacert|cipher-suites|tls-min-version|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|(client|peer)-(crl-file|cert-allowed-.+))$` . }}true{{ end -}}
+{{- if regexMatch `^(backup-.+|start-from-.+|root-password-file|audit-log|limits-file|standby-of|standby-trusted-ca-file|join-cacert|cipher-suites|tls-min-version|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|(client|peer)-(crl-file|cert-allowed-.+))$` . }}true{{ end -}}
 {{- end -}}
 
 {{/* Takes a setting; returns its value, "true" for any spelling of that, or nothing if it is off. */}}
@@ -35,7 +35,7 @@ backup flag. The state and its settings are those of _flags.tpl.
 {{- end -}}
 
 {{- define "coracle.rejectsBlank" -}}
-{{- if regexMatch "^(backup-.+|start-from-.+|root-password-file|audit-log|limits-file)$" . }}true{{ end -}}
+{{- if regexMatch "^(backup-.+|start-from-.+|root-password-file|audit-log|limits-file|standby-of)$" . }}true{{ end -}}
 {{- end -}}
 
 {{/* The members ignore unknown variables, and Kubernetes lets the last of two entries win. */}}
@@ -106,6 +106,7 @@ adjacent characters, or only by its last word.
 {{- define "coracle.checkPrerequisites" -}}
 {{- $needs := dict
   "^(backup-.+|start-from-backup)$" "backup-to"
+  "^standby-(user|.+-file)$" "standby-of"
   "^client-(cert-auth|crl-file|cert-allowed-.+)$" "trusted-ca-file"
   "^peer-(client-cert-auth|crl-file|cert-allowed-.+)$" "peer-trusted-ca-file"
 -}}

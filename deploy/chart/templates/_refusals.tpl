@@ -37,6 +37,7 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- end -}}
 {{- end -}}
 {{- include "coracle.checkRulesCanMatch" .Values -}}
+{{- include "coracle.checkStandby" . -}}
 {{- with .Values.networkPolicy -}}
   {{- if and (not .enabled) (kindIs "slice" .allowFrom) -}}
     {{- fail "networkPolicy.allowFrom has no effect with networkPolicy.enabled=false: set it to all, or enable the policy." -}}
@@ -205,7 +206,7 @@ selector of the StatefulSet that created it.
   {{- end -}}
 {{- else -}}
   {{- $isNew := not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) -}}
-  {{- $isUndecided := kindIs "invalid" .Values.startFromSnapshot -}}
+  {{- $isUndecided := and (kindIs "invalid" .Values.startFromSnapshot) (not .Values.standby.endpoints) -}}
   {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
     {{- $claim := .metadata.name -}}
     {{- $labels := .metadata.labels | default dict -}}

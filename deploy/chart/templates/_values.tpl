@@ -16,6 +16,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- $_ = set $values "replicas" (int $values.replicas) -}}
   {{- include "coracle.readSwitches" $values -}}
   {{- include "coracle.readProtections" . -}}
+  {{- include "coracle.readStandby" . -}}
   {{- include "coracle.readTexts" $values -}}
   {{- include "coracle.readSizes" $values -}}
   {{- include "coracle.readResources" ($values.resources | default dict) -}}
@@ -59,7 +60,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
 
 {{/* In a condition, the text "false" would count as true. */}}
 {{- define "coracle.readSwitches" -}}
-{{- range $section := list . .tls (.tls | default dict).issuer .rootPassword .backup .networkPolicy .console .prometheus .serviceAccount | compact -}}
+{{- range $section := list . .tls (.tls | default dict).issuer .rootPassword .backup .standby .networkPolicy .console .prometheus .serviceAccount | compact -}}
   {{- range list "startFromSnapshot" "admissionPolicy" "auditLog" "clientCertAuth" "compress" "startFromBackup" "credentialsSecret" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
     {{- if eq (get $section . | toString) "false" -}}
       {{- $_ := set $section . false -}}

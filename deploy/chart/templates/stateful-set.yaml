@@ -5,6 +5,7 @@
 {{- include "coracle.checkEtcd" . -}}
 {{- include "coracle.checkInstalled" . -}}
 {{- $name := include "coracle.name" . -}}
+{{- $standbyVolumes := include "coracle.standbyVolumes" . | fromJson -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -109,7 +110,12 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 8
           readinessProbe:
+            {{- if hasKey .Settings "standby-of" }}
+            # A standby stays in its Service without its primary, so that a failover can reach it.
+            httpGet: { path: "/readyz?exclude=primary", port: metrics }
+            {{- else }}
             httpGet: { path: /readyz, port: metrics }
+            {{- end }}
             periodSeconds: 2
             timeoutSeconds: 5
           volumeMounts:
@@ -128,6 +134,9 @@ spec:
             {{- end }}
             {{- if .Values.backup.identitySecret }}
             - { name: identity, mountPath: /etc/coracle/backup, readOnly: true }
+            {{- end }}
+            {{- range $volume, $_ := $standbyVolumes }}
+            - { name: {{ $volume }}, mountPath: /etc/coracle/{{ $volume }}, readOnly: true }
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -155,6 +164,10 @@ spec:
           secret:
             secretName: {{ quote . }}
             items: [{ key: identity, path: identity }]
+        {{- end }}
+        {{- range $volume, $secret := $standbyVolumes }}
+        - name: {{ $volume }}
+          secret: {{ toJson $secret }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
