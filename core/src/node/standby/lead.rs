@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coracle_api::standby::StandbyStatus;
 use futures_util::future::join;
 
 use super::client::Endpoint;
@@ -14,7 +15,7 @@ use crate::api::coraclepb::standby_begin::Data;
 use crate::api::coraclepb::standby_command::Step;
 use crate::api::coraclepb::standby_stop::Cause;
 use crate::protocol;
-use crate::standby::{StandbyRole, continuity};
+use crate::standby::{StandbyRole, continuity, fence};
 
 /// The first delay between attempts. It doubles up to [`POLL_INTERVAL`].
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -109,7 +110,13 @@ pub(super) async fn probe_source<'a>(
     endpoint: Endpoint<'a>,
 ) -> Result<Member<'a>, Problem> {
     let url = endpoint.url();
-    if let Some(status) = endpoint.standby_status().await? {
+    // A former standby with `--standby-of` reports itself as joining from the moment it is fenced.
+    // After an aborted switchover it is still the primary, and only a session lifts that fence.
+    let is_fenced_primary = |status: &StandbyStatus| {
+        status.role() == StandbyRole::Joining
+            && fence::belongs_to(status.fenced_by, context.record().id)
+    };
+    if let Some(status) = endpoint.standby_status().await?.filter(|it| !is_fenced_primary(it)) {
         let mut upstream = [&[status.cluster_id][..], &status.upstream].concat();
         upstream.truncate(MAX_UPSTREAM);
         let is_loop = upstream.contains(&context.identity.cluster_id);
