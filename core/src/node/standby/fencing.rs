@@ -105,7 +105,12 @@ async fn renew(context: &Context, term: u64, member: &Member<'_>) -> Result<(), 
     if context.standby().fenced_by().is_some() {
         return Ok(());
     }
-    let has_alarm = member.corrupt_alarms().await?.contains(&record.fence);
+    let alarms = member.corrupt_alarms().await?;
+    let has_alarm = alarms.contains(&record.fence);
+    // A former primary reports only one fence, and rejoins only if that is the promotion's.
+    for id in alarms.into_iter().filter(|id| has_alarm && record.abandoned_fences.contains(id)) {
+        endpoint.corrupt_alarm(AlarmAction::Deactivate, id).await?;
+    }
     let is_open = !endpoint.is_fenced().await?;
     let mut former_revision = member.revision();
     if is_open || !has_alarm {
