@@ -159,10 +159,14 @@ impl Router {
     /// Waits until every write that was acknowledged before this call is applied here. `revision`
     /// is the one that the caller will read, or 0 for the latest.
     pub(in crate::node) async fn linearize(&self, revision: i64) -> Result<(), Error> {
-        match self.is_standby() {
-            true => self.link()?.linearize(revision).await,
-            false => self.read_index.linearize().await,
+        if !self.is_standby() {
+            self.read_index.linearize().await?;
+            // A fenced primary may have become a standby meanwhile, which lifts its fence.
+            if !self.is_standby() {
+                return Ok(());
+            }
         }
+        self.link()?.linearize(revision).await
     }
 
     /// The primary's response to `request`; `None` if this cluster is the primary.
