@@ -43,7 +43,8 @@ pub(crate) struct Options {
     no_shrink: bool,
     /// Skip the seeds whose plans lack one of these kinds of faults or situations, such as
     /// `power-loss` or `torn-logs`. With `recoveries` or the name of an episode, only the seeds'
-    /// recovery runs are made.
+    /// recovery runs are made. Standby runs are made only with `standby` or the name of one of
+    /// their episodes.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     with: Vec<String>,
     /// The same as `--with losses`: members are wiped or rolled back in addition to other faults.
@@ -94,19 +95,24 @@ pub(crate) fn find_bugs() -> Result<()> {
     bugs::score(&Options::default(), bugs::ScoreTable::Keep)
 }
 
-/// Tests for the seeds 1 to 30. A long run instead uses 200 seeds derived from the last commit's
-/// tree hash, so each change is tested with new seeds and failures are reproducible.
+/// Tests for the seeds 1 to 30, and for the standby runs of the first five. A long run instead uses
+/// 200 and 100 seeds derived from the last commit's tree hash, so each change is tested with new
+/// seeds and failures are reproducible.
 pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
     let simulator = simulator()?;
-    let (first, count) = if is_long { (first_seed(), 200) } else { (1, 30) };
-    let test = |seed: u64| {
+    let (first, count, standby_count) = if is_long { (first_seed(), 200, 100) } else { (1, 30, 5) };
+    let test = |seed: u64, feature: Option<&str>| {
         let mut command = Command::new(&simulator);
         command.current_dir(paths::root()).arg("--jobs=1");
         command.args([format!("--seed={seed}"), format!("--seeds={SEEDS_PER_TEST}")]);
-        let name = format!("sim::seeds_{seed}_to_{}", seed + SEEDS_PER_TEST - 1);
+        command.args(feature.map(|name| format!("--with={name}")));
+        let prefix = feature.map(|name| format!("{name}_")).unwrap_or_default();
+        let name = format!("sim::{prefix}seeds_{seed}_to_{}", seed + SEEDS_PER_TEST - 1);
         Test::plain(name, command, Load::CpuBound)
     };
-    Ok((0..count / SEEDS_PER_TEST).map(|batch| test(first + batch * SEEDS_PER_TEST)).collect())
+    let batches = |count: u64| (first..first + count).step_by(SEEDS_PER_TEST as usize);
+    let standby = batches(standby_count).map(|seed| test(seed, Some("standby")));
+    Ok(batches(count).map(|seed| test(seed, None)).chain(standby).collect())
 }
 
 fn first_seed() -> u64 {

@@ -11,11 +11,12 @@
 //! | [`check`], [`raft`], [`leases`], [`renewals`], [`durability`], [`probes`] | the checks |
 //! | `backlog` | the clients and the checks of runs in which members fall behind |
 //! | [`recoveries`] | separate runs with restores, forced members, copies and wipes |
+//! | [`standby`] | separate runs with a primary and a standby |
 //! | [`membership`] | the member lists that the nodes report |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
 //! All faults are laboratory actions, so a run can be saved as an experiment that the web UI can
-//! load. Recovery runs are the exception.
+//! load. Recovery runs and standby runs are the exceptions.
 
 #![forbid(unsafe_code)]
 
@@ -43,6 +44,7 @@ pub mod report;
 mod revocations;
 pub mod run;
 pub mod shrink;
+pub mod standby;
 pub mod users;
 pub mod violation;
 mod votes;

@@ -13,6 +13,7 @@ use coracle_sim::panics::catch;
 use coracle_sim::plan::Selection;
 use coracle_sim::recoveries::RecoveryPlan;
 use coracle_sim::shrink::shrink;
+use coracle_sim::standby::StandbyPlan;
 use coracle_sim::{Outcome, Plan, Violation, report, run_plan};
 use mimalloc::MiMalloc;
 
@@ -61,7 +62,8 @@ struct Options {
     #[arg(long)]
     until_failure: bool,
     /// Skips the seeds whose plans lack one of these kinds of faults or situations. With
-    /// `recoveries` or the name of an episode, only the seeds' recovery runs are made.
+    /// `recoveries` or the name of an episode, only the seeds' recovery runs are made. Standby runs
+    /// are made only with `standby` or the name of one of their episodes.
     #[arg(long, value_delimiter = ',')]
     with: Vec<String>,
 }
@@ -94,12 +96,16 @@ struct Progress {
     situations: BTreeMap<String, u64>,
     /// The number of episodes of each kind in the recovery runs.
     episodes: BTreeMap<String, u64>,
+    /// See [`StandbyOutcome::counts`](coracle_sim::standby::StandbyOutcome::counts).
+    standby_events: BTreeMap<String, u64>,
 }
 
-/// The runs of one seed. `--with` selects one of the two.
+/// The runs of one seed. `--with` selects one of them.
+#[derive(Default)]
 struct SeedPlans {
     main: Option<Plan>,
     recovery: Option<RecoveryPlan>,
+    standby: Option<StandbyPlan>,
 }
 
 impl Progress {
@@ -127,12 +133,16 @@ impl Progress {
     fn select(&mut self, options: &Options) -> Result<SeedPlans, String> {
         if options.with.iter().any(|name| RecoveryPlan::is_feature(name)) {
             let recovery = Some(self.selection.next_recovery_plan()?);
-            return Ok(SeedPlans { main: None, recovery });
+            return Ok(SeedPlans { recovery, ..SeedPlans::default() });
+        }
+        if options.with.iter().any(|name| StandbyPlan::is_feature(name)) {
+            let standby = Some(self.selection.next_standby_plan()?);
+            return Ok(SeedPlans { standby, ..SeedPlans::default() });
         }
         let main = self.selection.next_plan()?;
         let recovery =
             options.with.is_empty().then(|| RecoveryPlan::draw(main.seed, options.nodes));
-        Ok(SeedPlans { main: Some(main), recovery })
+        Ok(SeedPlans { main: Some(main), recovery, standby: None })
     }
 
     /// Counts a failed seed. Returns whether it is to be shrunk and written to files.
@@ -155,6 +165,7 @@ fn main() -> ExitCode {
         faults: BTreeMap::new(),
         situations: BTreeMap::new(),
         episodes: BTreeMap::new(),
+        standby_events: BTreeMap::new(),
     });
     // Held while a failure is printed, so that the output of two failures does not interleave.
     let printing = Mutex::new(());
@@ -164,8 +175,16 @@ fn main() -> ExitCode {
             scope.spawn(|| run_worker(&options, &progress, &printing));
         }
     });
-    let Progress { selection, started, failed, selection_error, faults, situations, episodes } =
-        progress.into_inner();
+    let Progress {
+        selection,
+        started,
+        failed,
+        selection_error,
+        faults,
+        situations,
+        episodes,
+        standby_events,
+    } = progress.into_inner();
     if let Some(selection_error) = selection_error {
         eprintln!("{selection_error}");
         return ExitCode::FAILURE;
@@ -173,6 +192,7 @@ fn main() -> ExitCode {
     print_counts("Runs by the kinds of faults in their plans", &faults);
     print_counts("Runs by situation", &situations);
     print_counts("Episodes of the recovery runs", &episodes);
+    print_counts("Events of the standby runs", &standby_events);
     // `cargo xtask sim --bugs` reads this line.
     println!(
         "\n{started} seeds ran, of those from {first} to {}, in {:.0} s: {failed} violations.",
@@ -200,6 +220,9 @@ fn print_counts(title: &str, counts: &BTreeMap<String, u64>) {
 fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
     loop {
         let Some(plans) = progress.lock().next_plans(options) else { return };
+        if let Some(plan) = plans.standby {
+            run_standby(options, &plan, progress, printing);
+        }
         if let Some(plan) = plans.main {
             let outcome = run_plan(&plan);
             if options.traces {
@@ -225,6 +248,32 @@ fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()
             let _guard = printing.lock();
             write_recovery_trace(options, &plan);
         }
+    }
+}
+
+/// Makes a standby run, and reports it like [`report_failure`] if it fails.
+fn run_standby(
+    options: &Options,
+    plan: &StandbyPlan,
+    progress: &Mutex<Progress>,
+    printing: &Mutex<()>,
+) {
+    let outcome = plan.run();
+    for (event, count) in outcome.counts {
+        *progress.lock().standby_events.entry(event.to_owned()).or_default() += count;
+    }
+    let in_full = outcome.violation.is_some() && progress.lock().count_failure(options);
+    let (_guard, mut minimal) = (printing.lock(), plan.clone());
+    if let Some(violation) = outcome.violation {
+        // `cargo xtask sim --bugs` reads this line.
+        println!("\nSeed {} breaks {violation}", plan.seed);
+        println!("  cargo xtask sim --seed {} --with standby{}", plan.seed, options.nodes_flag());
+        if in_full && !options.no_shrink {
+            minimal = plan.shrink(violation.property);
+        }
+    }
+    if in_full || options.write {
+        print_trace_path(report::write_standby(&minimal, &options.directory));
     }
 }
 
@@ -254,7 +303,11 @@ fn report_recovery_failure(
 
 /// Replays `plan` and writes its trace.
 fn write_recovery_trace(options: &Options, plan: &RecoveryPlan) {
-    match report::write_recovery(plan, &options.directory) {
+    print_trace_path(report::write_recovery(plan, &options.directory));
+}
+
+fn print_trace_path(written: std::io::Result<PathBuf>) {
+    match written {
         Ok(trace) => println!("  The trace is in {}.", trace.display()),
         Err(error) => println!("  The trace cannot be written: {error}"),
     }

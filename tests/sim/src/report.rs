@@ -10,6 +10,7 @@ use crate::laboratory::Laboratory;
 use crate::plan::Plan;
 use crate::recoveries::RecoveryPlan;
 use crate::run::Run;
+use crate::standby::StandbyPlan;
 
 /// Replays `plan` and writes its trace and its experiment to `directory`. Returns the paths of both
 /// files.
@@ -35,6 +36,19 @@ pub fn write_recovery(plan: &RecoveryPlan, directory: &Path) -> std::io::Result<
     let violation = outcome.violation.map(|it| format!("\n{it}\n")).unwrap_or_default();
     fs::create_dir_all(directory)?;
     let path = directory.join(format!("seed-{}-recovery.txt", plan.seed));
+    fs::write(&path, format!("{plan:?}\n{}{violation}", outcome.trace))?;
+    Ok(path)
+}
+
+/// Like [`write_recovery`], for a standby run.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn write_standby(plan: &StandbyPlan, directory: &Path) -> std::io::Result<PathBuf> {
+    let outcome = plan.run();
+    let violation = outcome.violation.map(|it| format!("\n{it}\n")).unwrap_or_default();
+    fs::create_dir_all(directory)?;
+    let path = directory.join(format!("seed-{}-standby.txt", plan.seed));
     fs::write(&path, format!("{plan:?}\n{}{violation}", outcome.trace))?;
     Ok(path)
 }

@@ -60,6 +60,12 @@ properties! {
     ResumedWatches "resumed watches";
     WorkingMajority "working majority";
     NoEmptyStore "no empty store";
+    StandbyPrefix "standby prefix";
+    GoodCopy "good copy";
+    Convergence "convergence";
+    SinglePrimary "single primary";
+    SeamlessSwitchover "seamless switchover";
+    Fencing "fencing";
 }
 
 impl Property {

@@ -7,6 +7,7 @@ use coracle_lab::protocol::NodeNumber;
 
 use super::Plan;
 use crate::recoveries::RecoveryPlan;
+use crate::standby::StandbyPlan;
 
 /// The feature of a plan in which members are wiped or rolled back alongside other faults.
 const DATA_LOSS_FEATURE: &str = "losses";
@@ -86,6 +87,19 @@ impl Selection {
             }
         }
         Err(format!("No recovery run has {}.", self.required.join(" and ")))
+    }
+
+    /// # Errors
+    /// Fails if no further standby run has the required features.
+    pub fn next_standby_plan(&mut self) -> Result<StandbyPlan, String> {
+        for _ in 0..MAX_SKIPPED_SEEDS {
+            let plan = StandbyPlan::draw(self.next_seed, self.nodes);
+            self.next_seed = self.next_seed.wrapping_add(1);
+            if self.required.iter().all(|name| plan.has_feature(name)) {
+                return Ok(plan);
+            }
+        }
+        Err(format!("No standby run has {}.", self.required.join(" and ")))
     }
 }
 
