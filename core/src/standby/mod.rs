@@ -15,7 +15,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`continuity`] | whether the cluster at the primary's address continues the standby's history |
-//! | [`assembler`] | how the events of a watch become log entries |
+//! | [`fragments`], [`assembler`] | how the events of a watch become log entries |
 //! | [`seed`] | whether a snapshot continues the history, and which of its changes are new |
 //! | [`accounts`] | whether a change of users or roles may hide a new password |
 //! | [`traffic`] | whether clients still use the primary directly |
@@ -25,6 +25,7 @@ pub(crate) mod accounts;
 pub(crate) mod assembler;
 pub(crate) mod continuity;
 pub mod fence;
+pub(crate) mod fragments;
 pub(crate) mod seed;
 mod status;
 pub(crate) mod traffic;

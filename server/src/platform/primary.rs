@@ -18,6 +18,9 @@ use crate::config::StandbyConfig;
 /// Fills a link of 2.5 Gbit/s with a round trip of 100 ms. With a smaller window, etcd would find
 /// the watch blocked, and reread its backlog.
 const STREAM_WINDOW: u32 = 32 << 20;
+/// Bounds the memory of a watch response: a delete of a million keys of 120 bytes.
+const MAX_WATCH_RESPONSE_BYTES: usize = 128 << 20;
+const MAX_MESSAGE_BYTES: usize = i32::MAX as usize;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIME: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,8 +38,8 @@ impl GrpcPrimary {
             dial_timeout: DIAL_TIMEOUT,
             keepalive_time: KEEPALIVE_TIME,
             keepalive_timeout: KEEPALIVE_TIMEOUT,
-            max_request_bytes: i32::MAX as usize,
-            max_receive_bytes: i32::MAX as usize,
+            max_request_bytes: MAX_MESSAGE_BYTES,
+            max_receive_bytes: MAX_MESSAGE_BYTES,
             tls: config.tls.clone(),
             credentials: None,
         };
@@ -61,8 +64,10 @@ impl Primary for GrpcPrimary {
         let rest = closed.into_stream().filter_map(|_| std::future::ready(None));
         let requests = stream::iter([request]).chain(rest).boxed();
         let upstream = self.upstream.clone();
+        let limit = if stays_open { MAX_WATCH_RESPONSE_BYTES } else { MAX_MESSAGE_BYTES };
         let responses = async move {
-            let failure = match upstream.call_member(endpoint, path, &metadata, requests).await {
+            let call = upstream.call_member(endpoint, path, &metadata, requests, limit);
+            let failure = match call.await {
                 Ok(responses) => {
                     return Ok(responses.map_err(move |error| {
                         let _until_dropped = &open;

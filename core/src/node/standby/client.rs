@@ -308,6 +308,12 @@ impl<R: Message + Default> Responses<'_, R> {
         self.next().await?.ok_or_else(|| self.endpoint.failure(stream_ended()))
     }
 
+    /// Like [`Responses::expect_next`], without decoding the response.
+    pub(super) async fn expect_encoded(&mut self) -> Result<Bytes, Failure> {
+        let response = self.endpoint.receive(&mut self.stream).await?;
+        response.ok_or_else(|| self.endpoint.failure(stream_ended()))
+    }
+
     pub(super) fn set_timeout(&mut self, timeout: Duration) {
         self.endpoint.timeout = timeout;
     }

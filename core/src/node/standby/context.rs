@@ -89,6 +89,8 @@ pub(super) struct Progress {
     /// Whether the primary has a fence that this standby is not raising now. Another cluster may
     /// have taken over, so its reads may be stale.
     pub has_foreign_fence: bool,
+    /// Whether the missing revisions are too large for a watch.
+    pub needs_snapshot: bool,
     /// Whether the former primary answered a client's read when it was last probed.
     pub answers_reads: bool,
 }

@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context, term: u64) -> Result<Infallible, Prob
     context.record_sighting(member.revision(), began);
     context.progress.lock().version = member.product();
     let live = &LiveWatch::new(context, max_backlog(context, &member));
-    let responses = live.open(&member).await?;
+    let watch = live.open(&member).await?;
     let (endpoint, drops_deletes) = (member.endpoint, member.drops_compacted_deletes());
     let follow = async {
         catch_up(context, term, &mut member, live).await?;
@@ -60,7 +60,7 @@ pub(super) async fn run(context: &Context, term: u64) -> Result<Infallible, Prob
         ];
         select_all(tasks).await.0
     };
-    match select(pin!(follow), pin!(live.receive(endpoint, responses, drops_deletes))).await {
+    match select(pin!(follow), pin!(live.receive(watch, drops_deletes))).await {
         Either::Left((ended, _)) => ended,
         // The session still applies what it has received.
         Either::Right(((), follow)) => follow.await,
@@ -120,8 +120,11 @@ async fn catch_up(
         context.propose(term, Step::Publish(skip)).await?;
     }
     let revision = context.revision();
-    if compaction > revision || live.start() - revision > live.max_backlog {
-        return seeding::run(context, term, member).await;
+    let is_far_behind = compaction > revision || live.start() - revision > live.max_backlog;
+    if is_far_behind || context.progress.lock().needs_snapshot {
+        seeding::run(context, term, member).await?;
+        context.progress.lock().needs_snapshot = false;
+        return Ok(());
     }
     stream::catch_up(context, term, member, compaction == revision, live.start()).await
 }

@@ -10,9 +10,12 @@ use crate::api::coraclepb::StandbyStop;
 use crate::api::coraclepb::standby_command::Step;
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::api::mvccpb::Event;
+use crate::error::Code;
 use crate::notify::Notify;
+use crate::platform::yield_now;
 use crate::standby::assembler::{Assembler, revision_of};
 use crate::standby::continuity::{self, Overlap};
+use crate::standby::fragments::Fragments;
 use crate::sync::Mutex;
 
 /// The live watch is read ahead of the log by up to this much memory.
@@ -25,20 +28,51 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A timeout that never ends an idle watch.
 const IDLE_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 
-type WatchResponses<'a> = Responses<'a, WatchResponse>;
+/// A watch of all keys.
+pub(super) struct Watch<'a> {
+    endpoint: Endpoint<'a>,
+    responses: Responses<'a, WatchResponse>,
+    fragments: Fragments,
+    /// The primary's revision when the watch was created.
+    created_at: i64,
+}
 
-/// Opens a watch of all keys. Also returns the primary's revision at that time.
-async fn open(
-    endpoint: Endpoint<'_>,
-    start_revision: i64,
-) -> Result<(WatchResponses<'_>, i64), Problem> {
-    let (key, range_end) = ("\0".into(), "\0".into());
-    let create =
-        WatchCreateRequest { key, range_end, start_revision, fragment: true, ..<_>::default() };
-    let mut responses = endpoint.watch(create);
-    let created = responses.expect_next().await?;
-    endpoint.check_not_canceled(&created)?;
-    Ok((responses, created.header.unwrap_or_default().revision))
+impl<'a> Watch<'a> {
+    /// Opens a watch whose next response may take `timeout`.
+    async fn open(
+        member: &Member<'a>,
+        start_revision: i64,
+        timeout: Duration,
+    ) -> Result<Watch<'a>, Problem> {
+        let (key, range_end, endpoint) = ("\0".into(), "\0".into(), member.endpoint);
+        // etcd's fragments are too slow; see `Fragments`.
+        let fragment = member.coracle.is_some();
+        let create =
+            WatchCreateRequest { key, range_end, start_revision, fragment, ..<_>::default() };
+        let mut responses = endpoint.watch(create);
+        let created = responses.expect_next().await?;
+        endpoint.check_not_canceled(&created)?;
+        responses.set_timeout(timeout);
+        let created_at = created.header.unwrap_or_default().revision;
+        Ok(Watch { endpoint, responses, fragments: Fragments::default(), created_at })
+    }
+
+    async fn next(&mut self, context: &Context) -> Result<WatchResponse, Problem> {
+        if self.fragments.is_empty() {
+            self.fragments = match self.responses.expect_encoded().await {
+                Err(failure) if failure.has_code(Code::OutOfRange) => {
+                    context.progress.lock().needs_snapshot = true;
+                    return Err(Problem::Restart("a watch response exceeds its bound"));
+                }
+                response => Fragments::new(response?),
+            };
+        } else {
+            yield_now().await;
+        }
+        let invalid = |error| Problem::Retry(format!("the primary's watch is invalid: {error}"));
+        let response = self.fragments.next().map_err(invalid)?;
+        self.endpoint.check_not_canceled(&response).map(|()| response)
+    }
 }
 
 /// Fails if an old etcd may have left deletes out of `events`, which it has read from its history.
@@ -69,13 +103,10 @@ pub(super) async fn catch_up(
     if overlap.is_none() && last >= until {
         return Ok(());
     }
-    let (mut responses, _) = open(endpoint, last).await?;
-    responses.set_timeout(HISTORY_TIMEOUT);
+    let mut watch = Watch::open(member, last, HISTORY_TIMEOUT).await?;
     let mut assembler = Assembler::new(last, context.config.limits.step_keys, context.random());
     loop {
-        let response = responses.expect_next().await?;
-        endpoint.check_not_canceled(&response)?;
-        let WatchResponse { mut events, fragment, .. } = response;
+        let WatchResponse { mut events, fragment, .. } = watch.next(context).await?;
         let new = events.split_off(events.partition_point(|event| revision_of(event) <= last));
         if let Some(comparison) = overlap.as_mut().filter(|_| !events.is_empty() || !new.is_empty())
         {
@@ -127,14 +158,10 @@ impl<'a> LiveWatch<'a> {
         LiveWatch { context, max_backlog, buffer, has_events, has_room }
     }
 
-    pub(super) async fn open<'m>(
-        &self,
-        member: &Member<'m>,
-    ) -> Result<WatchResponses<'m>, Problem> {
-        let (mut responses, start) = open(member.endpoint, 0).await?;
-        responses.set_timeout(IDLE_TIMEOUT);
-        *self.buffer.lock() = Buffer::new(self.context, start);
-        Ok(responses)
+    pub(super) async fn open<'m>(&self, member: &Member<'m>) -> Result<Watch<'m>, Problem> {
+        let watch = Watch::open(member, 0, IDLE_TIMEOUT).await?;
+        *self.buffer.lock() = Buffer::new(self.context, watch.created_at);
+        Ok(watch)
     }
 
     pub(super) fn start(&self) -> i64 {
@@ -156,14 +183,9 @@ impl<'a> LiveWatch<'a> {
     }
 
     /// Fills the buffer until the watch ends.
-    pub(super) async fn receive(
-        &self,
-        endpoint: Endpoint<'_>,
-        mut responses: WatchResponses<'_>,
-        drops_deletes: bool,
-    ) {
+    pub(super) async fn receive(&self, mut watch: Watch<'_>, drops_deletes: bool) {
         let end = loop {
-            if let Err(end) = self.receive_next(endpoint, &mut responses, drops_deletes).await {
+            if let Err(end) = self.receive_next(&mut watch, drops_deletes).await {
                 break end;
             }
         };
@@ -173,16 +195,13 @@ impl<'a> LiveWatch<'a> {
 
     async fn receive_next(
         &self,
-        endpoint: Endpoint<'_>,
-        responses: &mut WatchResponses<'_>,
+        watch: &mut Watch<'_>,
         drops_deletes: bool,
     ) -> Result<(), Problem> {
-        let response = responses.expect_next().await?;
-        endpoint.check_not_canceled(&response)?;
-        let WatchResponse { header, events, fragment, .. } = response;
+        let WatchResponse { header, events, fragment, .. } = watch.next(self.context).await?;
         let current = header.unwrap_or_default().revision;
         if drops_deletes && events.first().is_some_and(|first| revision_of(first) < current) {
-            check_not_compacted(endpoint, &events).await?;
+            check_not_compacted(watch.endpoint, &events).await?;
         }
         let (clock, is_full) =
             (&self.context.clock, || self.buffer.lock().assembler.buffered_bytes() >= BUFFER_BYTES);

@@ -142,7 +142,7 @@ impl Upstream {
     async fn probe(&self, target: Target, needs_leader: bool) -> Result<Target, RpcError> {
         let metadata = vec![("hasleader", needs_leader.to_string())];
         let call = async {
-            self.start(&target, HEALTH_RPC, &metadata, single_request(Bytes::new()))
+            self.start(&target, HEALTH_RPC, &metadata, single_request(Bytes::new()), self.limits())
                 .await?
                 .message()
                 .await
@@ -170,6 +170,7 @@ impl Upstream {
         path: &'static str,
         metadata: &Metadata,
         requests: BoxStream<'static, Bytes>,
+        limits: MessageLimits,
     ) -> Result<Streaming<Bytes>, Status> {
         let mut request = Request::new(requests);
         for (name, value) in metadata {
@@ -180,7 +181,7 @@ impl Upstream {
                 })?,
             );
         }
-        let mut grpc = ready(target.channel.clone(), self.limits()).await?;
+        let mut grpc = ready(target.channel.clone(), limits).await?;
         Ok(grpc.streaming(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
     }
 
@@ -193,8 +194,8 @@ impl Upstream {
     ) -> Result<ResponseStream, Status> {
         let mut current = self.current.subscribe();
         let target = current.borrow_and_update().clone();
-        let responses =
-            cancel_on_failover(&mut current, self.start(&target, path, metadata, requests)).await;
+        let call = self.start(&target, path, metadata, requests, self.limits());
+        let responses = cancel_on_failover(&mut current, call).await;
         let responses = responses.inspect_err(|status| {
             if normalized_code(status) == tonic::Code::Unavailable {
                 self.probe_now.notify_one()
@@ -217,9 +218,11 @@ impl Upstream {
         path: &'static str,
         metadata: &Metadata,
         requests: BoxStream<'static, Bytes>,
+        max_response_bytes: usize,
     ) -> Result<ResponseStream, CallFailure> {
         let target = self.targets.lock()[index].clone();
-        match self.start(&target, path, metadata, requests).await {
+        let limits = MessageLimits { receive: max_response_bytes, ..self.limits() };
+        match self.start(&target, path, metadata, requests, limits).await {
             Ok(responses) => Ok(responses.map_err(status_error).boxed()),
             Err(status) if causes(&status).any(is_unsent) => {
                 Err(CallFailure::Unsent(status_error(status)))

@@ -200,6 +200,23 @@ fn a_delete_that_fits_no_entry_is_atomic() -> Result<()> {
 mod long {
     use super::*;
 
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn a_revision_that_exceeds_the_bound_of_a_watch_comes_from_a_snapshot() -> Result<()> {
+        let [primary, standby] = start_pair(ServerKind::Etcd)?;
+        crate::block_on(async {
+            let mut member = Member::connect(primary.endpoint(0)).await?;
+            for number in 0..1_400 {
+                member.put(&format!("key/{number}{}", "x".repeat(100_000)), b"", 0).await?;
+            }
+            Ok(())
+        });
+        ctl(&primary, "del key/ --prefix; put last 1")?;
+        standby::wait_until_equal(&primary, &standby)?;
+        ensure!(standby.logs().contains("exceeds its bound"), "{}", standby.log_tails());
+        Ok(())
+    }
+
     fn peak_memory(cluster: &Cluster) -> Result<u64> {
         let status = format!("/proc/{}/status", cluster.process_id(0).context("a process")?);
         let status = fs::read_to_string(status)?;
