@@ -17,10 +17,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Adds the member's settings to the node's [`StandbyStatus`], and the age of its conditions.
 pub(crate) struct StandbyMonitor {
+    name: String,
     has_root_password: bool,
     verification_interval: Duration,
     unverified: Condition,
     stale_passwords: Condition,
+    /// The path of this member's saved copy, if the operator has deleted it.
+    deleted_copy: Mutex<Option<String>>,
 }
 
 /// Since when a condition has held at every poll.
@@ -41,10 +44,12 @@ impl Condition {
 impl StandbyMonitor {
     pub(crate) fn new(config: &Config) -> StandbyMonitor {
         StandbyMonitor {
+            name: config.node.name.clone(),
             has_root_password: config.root_password.is_some(),
             verification_interval: config.node.compare_interval,
             unverified: Condition::default(),
             stale_passwords: Condition::default(),
+            deleted_copy: Mutex::default(),
         }
     }
 
@@ -58,6 +63,7 @@ impl StandbyMonitor {
                 let status = member.standby();
                 self.unverified.record(status.role().is_seeded() && status.verified.is_none());
                 self.stale_passwords.record(status.passwords() != Passwords::Current);
+                self.check_saved_copy(&status).await;
                 // A startup wait has the systemd status to itself.
                 let line = status_line(&status);
                 if line != shown && member.reporter().startup_wait().is_none() {
@@ -72,8 +78,18 @@ impl StandbyMonitor {
         }
     }
 
+    async fn check_saved_copy(&self, status: &StandbyStatus) {
+        let Some(copy) = status.saved_copy.as_ref().filter(|it| it.member == self.name) else {
+            return;
+        };
+        let path = copy.path.clone();
+        let exists = tokio::task::spawn_blocking(move || std::fs::exists(path)).await;
+        *self.deleted_copy.lock() = matches!(exists, Ok(Ok(false))).then(|| copy.path.clone());
+    }
+
     pub(crate) fn report(&self, member: &Node) -> Option<Standby> {
-        let status = Some(member.standby()).filter(|it| it.role() != StandbyRole::None)?;
+        let mut status = Some(member.standby()).filter(|it| it.role() != StandbyRole::None)?;
+        status.saved_copy.take_if(|copy| self.deleted_copy.lock().as_ref() == Some(&copy.path));
         let has_users = status.role().is_seeded() || status.role() == StandbyRole::Promoted;
         Some(Standby {
             verification_interval_ms: self.verification_interval.as_millis() as u64,

@@ -37,7 +37,9 @@ fn check_failed_calls(
 ) -> Option<Warning> {
     let matters =
         |it: &&FailedCalls| it.share.count >= MIN_FAILURES_PER_MINUTE && it.share.exceeds(1);
-    let all = recent.minute.failed_calls.iter().filter(matters);
+    // The new primary probes its fence with a write, which fails with this code.
+    let is_probe = |it: &FailedCalls| it.code == "DataLoss" && observation.is_fenced();
+    let all = recent.minute.failed_calls.iter().filter(matters).filter(|it| !is_probe(it));
     let FailedCalls { method, code, share } = all.max_by_key(|it| it.share.count)?;
     let title = format!(
         "{} {method} requests on {} failed in the last minute",

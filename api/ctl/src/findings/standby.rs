@@ -137,8 +137,12 @@ fn check_passwords(standby: &Standby) -> Option<Warning> {
         .then(|| warning(FindingKind::StandbyPasswords, title, advice))
 }
 
-/// The record of a copy outlives its file, so the finding expires instead.
+/// The record of a copy outlives its file. Its member omits it from its report once the file is
+/// gone, and the finding expires in case that member is gone too.
 fn check_saved_copy(observation: &Observation, status: &StandbyStatus) -> Option<Warning> {
+    let owner = &status.saved_copy.as_ref()?.member;
+    let report = observation.reports().find(|(member, _)| member.name == *owner);
+    let status = report.and_then(|(_, it)| it.standby.as_ref()).map_or(status, |it| &it.status);
     let copy = status.saved_copy.as_ref()?;
     let age_ms = observation.cluster.now_ms.saturating_sub(copy.unix_millis);
     let (member, path, revision) = (&copy.member, &copy.path, copy.revision);

@@ -105,6 +105,11 @@ fn a_saved_copy_is_a_warning_only_with_lost_writes() {
     assert_eq!(copy(false, NOW_MS), [("saved-copy", Note)]);
     assert_eq!(copy(true, NOW_MS), [("saved-copy", Severity::Warning)]);
     assert_eq!(copy(true, 0), []);
+    let deleted = findings_of_members(|id, report| {
+        let copy = SavedCopy { member: "m2".into(), unix_millis: NOW_MS, ..<_>::default() };
+        report.standby.as_mut().unwrap().status.saved_copy = (id != 2).then_some(copy);
+    });
+    assert_eq!(deleted, []);
 }
 
 #[cfg(feature = "native")]
