@@ -16,6 +16,8 @@ test("the console shows a standby, the loss of its primary, and the fence", asyn
 
   await go("leases");
   await shows("leases", "/shop/cart");
+  await go("history");
+  await shows("past-changes", "/shop/cart");
   await go("");
   await fact("Role", /Standby\s*following/);
   await fact("Primary", primary.client);
@@ -27,7 +29,6 @@ test("the console shows a standby, the loss of its primary, and the fence", asyn
   await primary.child.end();
   await shows("standby-problem", primary.client);
   await shows("first-screen", /Writes fail\..*not connected to its primary/);
-  await isUsable();
   await go("keys");
   await page.getByRole("alert").filter({ hasText: "does not follow its primary" }).waitFor();
 

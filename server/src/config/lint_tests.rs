@@ -173,6 +173,7 @@ fn cfg_01_a_setting_overridden_by_the_config_file_is_reported() {
             // Another value in the file keeps the protection.
             let other = match flag.kind {
                 FlagKind::Text => format!("./{}", non_default_value(flag)),
+                _ if flag.name == "standby-of" => "https://127.0.0.1:8".to_owned(),
                 FlagKind::Bool => "t".to_owned(),
                 _ => format!("1{}", non_default_value(flag)),
             };

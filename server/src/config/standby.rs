@@ -81,6 +81,7 @@ mod tests {
             ("--standby-of=10.0.0.1:2379", "takes client URLs"),
             ("--standby-of=", "would accept writes as a separate cluster"),
             ("--standby-of=https://a:1 --standby-cert-file=c", "set both"),
+            ("--standby-of=http://a:1 --join=http://a:1", "only the standby's own members"),
             ("--standby-of=https://a:1 --standby-key-file=k", "set both"),
             ("--standby-of=https://a:1,http://b:1 --standby-trusted-ca-file=c", "has http://b:1"),
             ("--standby-of=https://a:1 --standby-user=copy", "set --standby-password-file"),

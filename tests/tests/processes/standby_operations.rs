@@ -3,28 +3,16 @@
 use anyhow::{Result, anyhow};
 use coracle_api::console::{Edit, EditResult, ListLeases, ListLocks, PlanUndo, Undo};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
-use coracle_tests::commands::{coracle_ctl, run};
+use coracle_tests::commands::{isolated, run};
 use coracle_tests::console::{Console, data};
+use coracle_tests::programs;
+use coracle_tests::standby::{self, ctl};
 use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
 use crate::findings::wait_for_diagnosis;
 
 const FAST: &str = "--unsafe-no-fsync";
-
-/// Runs a `ctl` command, which must succeed, on the first member.
-pub(crate) fn ctl(cluster: &Cluster, line: &str) -> Result<String> {
-    run(coracle_ctl()?.args(["--endpoints", &cluster.endpoint(0)]).args(line.split(' ')))
-}
-
-fn new_standby(primary: &Cluster, size: usize, flags: &[&str]) -> Result<Cluster> {
-    let of = format!("--standby-of={}", primary.endpoints());
-    Cluster::new(ServerKind::Coracle, size, "http", &[&[&of, FAST], flags].concat())
-}
-
-pub(crate) fn start_standby(primary: &Cluster, size: usize, flags: &[&str]) -> Result<Cluster> {
-    new_standby(primary, size, flags)?.start_and_wait()
-}
 
 /// Waits until a line of the first member's response to `path` starts with `wanted`.
 fn wait_for_page(cluster: &Cluster, path: &str, wanted: &str) -> Result<String> {
@@ -46,7 +34,7 @@ fn a_standby_without_its_primary_stays_alive_ready_and_able_to_fail_over() -> Re
     ctl(&primary, "put a 1")?;
     assert!(!wait_for_metric(&primary, "etcd_server_has_leader 1")?.contains("coracle_standby"));
     primary.kill(0)?;
-    let standby = new_standby(&primary, 1, &[])?.spawn_members()?;
+    let standby = standby::spawn(&primary.endpoints(), 1, &[FAST])?;
     let passes_probes = || {
         wait_for_page(&standby, "/livez", "ok")?;
         wait_for_page(&standby, "/readyz?exclude=primary", "ok")
@@ -87,7 +75,7 @@ fn a_root_password_without_authentication_at_the_primary_is_reported() -> Result
     let file = primary.dir().join("password");
     std::fs::write(&file, "a long enough secret")?;
     let flag = format!("--root-password-file={}", file.display());
-    let standby = start_standby(&primary, 1, &[&flag])?;
+    let standby = standby::start(&primary.endpoints(), 1, &[FAST, &flag])?;
     wait_for_diagnosis(&standby.endpoint(0), "Authentication is disabled despite")?;
     assert_eq!(ctl(&primary, "user list")?, "");
     Ok(())
@@ -96,7 +84,7 @@ fn a_root_password_without_authentication_at_the_primary_is_reported() -> Result
 #[test]
 fn check_settings_reads_the_files_for_the_primary() -> Result<()> {
     let flags = ["--standby-of=https://127.0.0.1:7", "--standby-trusted-ca-file=missing.pem"];
-    let mut command = coracle_tests::commands::isolated(coracle_tests::programs::coracle()?);
+    let mut command = isolated(programs::coracle()?);
     let error = run(command.arg("check-settings").args(flags)).unwrap_err().to_string();
     assert!(error.contains("cannot use --standby-of"), "{error}");
     Ok(())
@@ -112,7 +100,7 @@ async fn the_console_of_a_standby_shows_leases_and_locks_and_forwards_writes() -
     ctl(&primary, &format!("put shop/cart full --lease={lease}"))?;
     let address = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{address}");
-    let _standby = start_standby(&primary, 1, &[&listen, "--console-write"])?;
+    let _standby = standby::start(&primary.endpoints(), 1, &[FAST, &listen, "--console-write"])?;
     let console = Console::new(&address);
 
     let leases = console.call(&ListLeases { after: None }).await?.leases;

@@ -7,10 +7,11 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
+use coracle_tests::standby::{self, ctl};
 use coracle_tests::wait::eventually;
 use regex::Regex;
 
-use crate::standby_operations::{ctl, start_standby, wait_for_metric};
+use crate::standby_operations::wait_for_metric;
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -104,7 +105,7 @@ fn check_rules(page: &str) -> Result<()> {
 
 /// The pages of a standby of `primary` before and after a failover, and of the fenced `primary`.
 fn standby_pages(primary: &Cluster) -> Result<String> {
-    let standby = start_standby(primary, 1, &[])?;
+    let standby = standby::start(&primary.endpoints(), 1, &[])?;
     let following = wait_for_metric(&standby, "coracle_standby_connected 1")?;
     ctl(&standby, "standby failover --force")?;
     let promoted = wait_for_metric(&standby, "coracle_standby_lost_revisions")?;
