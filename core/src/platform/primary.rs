@@ -19,8 +19,8 @@ pub trait Primary: Send + Sync + 'static {
     /// The standby's user and current password; `None` if it has no password.
     fn login(&self) -> Option<AuthenticateRequest>;
 
-    /// Whether the calls carry a client certificate, whose name the primary may take as the user.
-    fn has_certificate(&self) -> bool;
+    /// The name in the calls' client certificate, which the primary may take as the user.
+    fn certificate_name(&self) -> Option<String>;
 }
 
 /// A call with a single request.
@@ -43,6 +43,8 @@ pub type PrimaryResponses = BoxStream<'static, Result<Bytes, CallError>>;
 pub enum CallError {
     /// The call was not sent. The text has the cause, and the fix if there is one.
     Unsent(String),
+    /// Like `Unsent`, but a server has responded: the TLS handshake has failed.
+    Handshake(String),
     /// The call's status. The primary may have executed it.
     Failed(Error),
 }

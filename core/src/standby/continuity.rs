@@ -147,6 +147,8 @@ pub(crate) fn witnesses(store: &Store) -> Result<Vec<KeyWitness>, Fatal> {
         let events = store.events_of(changed, 0..1)?.unwrap_or_default();
         keys.extend(events.into_iter().filter_map(|it| it.event.kv).map(|kv| kv.key));
     }
+    // The record of a raised revision has no key.
+    keys.retain(|key| !key.is_empty());
     keys.sort_unstable();
     keys.dedup();
     let witness = |key: &[u8]| Ok(KeyWitness::new(key, store.value_at(key, revision)?.as_ref()));

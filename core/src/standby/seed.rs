@@ -202,6 +202,12 @@ impl SeedCheck {
         let is_live = live.is_some_and(|live| live.change == change);
         let is_new = change.main > self.own_revision;
         let continues = match is_new {
+            // etcd raises the revision of a restored store by writing a record without a key.
+            true if kv.key.is_empty() && self.own_revision > 1 => {
+                let detail = format!("it was raised to {}", change.main);
+                return Err(SeedError::Diverged(StandbyStop::new(Cause::RaisedRevision, detail)));
+            }
+            true if kv.key.is_empty() => true,
             // A key that is older than the standby's revision must be the standby's key.
             true if is_put && kv.create_revision <= self.own_revision => {
                 live.is_some_and(|live| live.create_revision == kv.create_revision)

@@ -81,9 +81,9 @@ impl Primary for GrpcPrimary {
                 CallFailure::Unsent(error) | CallFailure::Transport(error)
                     if path == STANDBY_STATUS_PATH =>
                 {
-                    CallError::Unsent(with_fix(&upstream.diagnose(endpoint).await.unwrap_or(error)))
+                    unsent(&upstream.diagnose(endpoint).await.unwrap_or(error))
                 }
-                CallFailure::Unsent(error) => CallError::Unsent(with_fix(&error)),
+                CallFailure::Unsent(error) => unsent(&error),
                 CallFailure::Transport(error) => {
                     CallError::Failed(Error::Other(Code::Unavailable, error.message))
                 }
@@ -98,13 +98,15 @@ impl Primary for GrpcPrimary {
         Some(AuthenticateRequest { name: self.config.user.clone(), password })
     }
 
-    fn has_certificate(&self) -> bool {
-        self.config.tls.certificate.is_some()
+    fn certificate_name(&self) -> Option<String> {
+        coracle_net::tls::common_name(self.config.tls.certificate.as_ref()?)
     }
 }
 
 fn failed(RpcError { code, message }: RpcError) -> CallError {
     CallError::Failed(match Error::from_wire(code, message) {
+        // etcd 3.5.1 has no status for this error.
+        error if error.message() == "auth: revision in header is old" => Error::AuthOldRevision,
         // etcd cancels the calls that are running when it shuts down.
         error if error.code() == Code::Canceled => {
             Error::Other(Code::Unavailable, error.message().to_owned())
@@ -113,15 +115,16 @@ fn failed(RpcError { code, message }: RpcError) -> CallError {
     })
 }
 
-fn with_fix(error: &RpcError) -> String {
-    let fix = match error.is_tls_failure() {
-        true => {
-            "--standby-trusted-ca-file must have the CA of the primary's certificate, and \
+fn unsent(error: &RpcError) -> CallError {
+    let cause = &error.message;
+    match error.is_tls_failure() {
+        true => CallError::Handshake(format!(
+            "{cause}; --standby-trusted-ca-file must have the CA of the primary's certificate, and \
              --standby-cert-file a certificate that the primary accepts"
-        }
-        false => {
-            "--standby-of must have the client URLs of running members, with https if they use TLS"
-        }
-    };
-    format!("{}; {fix}", error.message)
+        )),
+        false => CallError::Unsent(format!(
+            "{cause}; --standby-of must have the client URLs of running members, with https if \
+             they use TLS"
+        )),
+    }
 }

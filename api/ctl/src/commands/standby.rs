@@ -139,7 +139,7 @@ fn describe(context: &Context<'_>, status: &StandbyStatus) -> Vec<String> {
                 time(promotion.unix_millis)
             ),
         );
-        add("Former primary", primary);
+        add("Former primary", primary.trim_start().to_owned());
         add("Fence", describe_fence(promotion));
     } else if status.role().is_standby() {
         add("Primary", primary);
@@ -194,8 +194,8 @@ fn describe_fence(promotion: &Promotion) -> String {
         text += &format!("; lifted and renewed {}", plural(promotion.lifts.into(), "time"));
     }
     if promotion.former_revision > promotion.revision {
-        let (first, last) = (promotion.revision + 1, promotion.former_revision);
-        text += &format!("; its revisions {first} to {last} are missing here");
+        let lost = plural(promotion.former_revision.abs_diff(promotion.revision), "revision");
+        text += &format!("; this cluster lacks its last {lost}");
     }
     text
 }
@@ -238,6 +238,9 @@ async fn switchover(context: &Context<'_>) -> Result<(), Failure> {
         observe_millis: context.parsed.duration("observe").as_millis() as u64,
         ..StandbyControlRequest::new(StandbyAction::Switchover)
     };
+    if !is_json(context)? {
+        context.eprint("Looking for clients that still use the primary directly...");
+    }
     let Some(response) = control(context, request, "switch over").await? else { return Ok(()) };
     let Some(promotion) = response.status.promotion else {
         context.print("Nothing is in the way of a switchover.");

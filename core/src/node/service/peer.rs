@@ -18,6 +18,7 @@ use crate::node::failure::peer_status::to_wire_status;
 use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
+use crate::node::leader::transfer::LeaderTransfer;
 use crate::node::peers::client::PeerClient;
 use crate::node::repair::RepairServer;
 use crate::node::replication::append_receiver::AppendReceiver;
@@ -60,6 +61,7 @@ pub(in crate::node) struct PeerService {
     divergence: Arc<DivergenceDetector>,
     recoveries: Arc<Recoveries>,
     leader: Arc<LeaderTracker>,
+    leader_transfer: Arc<LeaderTransfer>,
 }
 
 impl PeerService {
@@ -96,6 +98,7 @@ impl PeerService {
             divergence: handles.divergence.clone(),
             recoveries: handles.state.recoveries.clone(),
             leader: path.leader.clone(),
+            leader_transfer: handles.leader_transfer.clone(),
         })
     }
 
@@ -126,6 +129,15 @@ impl PeerService {
             summary.omits_earlier_terms = whole.omits_earlier_terms;
         }
         pb::PeerResponse { response: Some(response), summary }
+    }
+
+    async fn hand_over_to(&self, successor: u64) {
+        let status = self.consensus.status();
+        if status.is_leader && status.voters.contains(&successor) {
+            let (successors, limit) = ([successor], self.config.election_timeout);
+            // It logs a failure, and the peer asks again.
+            _ = self.leader_transfer.transfer_to_one_of(&successors, limit).await;
+        }
     }
 
     /// Validates `request`, and checks its sender for divergence from this member. Returns the
@@ -249,6 +261,10 @@ impl PeerService {
             ),
             Request::Space(_) => Response::Space(self.space.local_space()),
             Request::Standby(message) => {
+                // Only a member with `--standby-of` asks, and only such a leader can follow.
+                if self.router.is_standby() && self.router.link().is_err() {
+                    self.hand_over_to(from).await;
+                }
                 let handled = async { self.router.link()?.clone().handle_peer(message).await };
                 into_response(handled.await.map(Box::new), Response::Standby)
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::client::{Endpoint, Failure, path};
 use super::context::{Context, POLL_INTERVAL, Problem};
-use super::files;
+use super::files::{self, Download};
 use super::probe::Member;
 use crate::api::authpb::{Role, User};
 use crate::api::coraclepb::standby_command::Step;
@@ -153,7 +153,7 @@ async fn copy_passwords(
     term: u64,
     endpoint: Endpoint<'_>,
 ) -> Result<(), Problem> {
-    let download = files::download(context, endpoint).await?;
+    let download = Download::open(context, files::download(context, endpoint).await?).await?;
     let changes =
         from_snapshot(&context.record(), context.state.auth.export(), &download.seed.auth);
     context.propose(term, Step::Accounts(changes)).await

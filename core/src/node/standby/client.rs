@@ -78,8 +78,15 @@ impl Failure {
 
     /// Whether the primary has certainly not executed the call, which another member may accept.
     pub(super) fn is_unsent(&self) -> bool {
-        matches!(self.cause, CallError::Unsent(_))
+        matches!(self.cause, CallError::Unsent(_) | CallError::Handshake(_))
             || self.is(&Error::NoLeader)
+            || self.is(&Error::NotSupportedForLearner)
+    }
+
+    /// Whether no member with a leader has responded.
+    pub(super) fn is_unreachable(&self) -> bool {
+        matches!(self.cause, CallError::Unsent(_))
+            || self.has_code(Code::Unavailable)
             || self.is(&Error::NotSupportedForLearner)
     }
 
@@ -99,7 +106,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let endpoint = &self.endpoint;
         match &self.cause {
-            CallError::Unsent(text) => f.write_str(text),
+            CallError::Unsent(text) | CallError::Handshake(text) => f.write_str(text),
             CallError::Failed(Error::UserEmpty) => write!(
                 f,
                 "the primary at {endpoint} requires a login; set --standby-user and \
@@ -114,6 +121,11 @@ impl fmt::Display for Failure {
                 f,
                 "the standby's user lacks permissions at {endpoint}; grant it the role root with \
                  `etcdctl user grant-role USER root`"
+            ),
+            CallError::Failed(Error::UserNotFound) => write!(
+                f,
+                "the primary at {endpoint} does not know the standby's user; add the name in \
+                 --standby-cert-file as a user with the role root"
             ),
             CallError::Failed(Error::NoLeader) => {
                 write!(
@@ -161,8 +173,13 @@ impl PrimaryClient {
         (0..self.endpoints.len()).map(|index| self.at(index))
     }
 
-    pub(super) fn has_credentials(&self) -> bool {
-        self.primary.login().is_some() || self.primary.has_certificate()
+    pub(super) fn login(&self) -> Option<AuthenticateRequest> {
+        self.primary.login()
+    }
+
+    /// The standby's user at the primary.
+    pub(super) fn user(&self) -> Option<String> {
+        self.login().map(|login| login.name).or_else(|| self.primary.certificate_name())
     }
 }
 
@@ -276,7 +293,7 @@ impl<'a> Endpoint<'a> {
     async fn log_in(self, rejected: Option<String>) -> Result<(), Failure> {
         let login = &self.client.logins[self.index];
         let _logging_in = login.lock.lock().await;
-        let Some(request) = self.client.primary.login().filter(|_| self.token() == rejected) else {
+        let Some(request) = self.client.login().filter(|_| self.token() == rejected) else {
             return Ok(());
         };
         *login.token.lock() = match self.authenticate(&request).await {

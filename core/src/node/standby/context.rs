@@ -26,7 +26,7 @@ use crate::node::request_path::primary_lessor::PrimaryLessor;
 use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::notify::Notify;
-use crate::platform::{Clock, Platform, Primary, Runtime, Worker};
+use crate::platform::{CallError, Clock, Platform, Primary, Runtime, Worker};
 use crate::raft::RaftGroup;
 use crate::standby::assembler::Gap;
 use crate::standby::continuity::KnownHistory;
@@ -91,6 +91,8 @@ pub(super) struct Progress {
     pub has_foreign_fence: bool,
     /// Whether the missing revisions are too large for a watch.
     pub needs_snapshot: bool,
+    /// How many snapshots in a row were downloaded, but not published.
+    pub failed_seeds: u32,
     /// Whether the former primary answered a client's read when it was last probed.
     pub answers_reads: bool,
 }
@@ -106,15 +108,24 @@ pub(super) struct Sighting {
 pub(super) enum Problem {
     /// The primary no longer continues the history, so the standby must stop.
     Diverged(StandbyStop),
+    /// A call to the primary has failed. The task is retried.
+    Call(Failure),
     /// A sentence for the operator. The task is retried.
     Retry(String),
     /// The task starts over, which needs no operator.
     Restart(&'static str),
 }
 
+impl Problem {
+    /// Whether no connection could be made, for another reason than TLS.
+    pub(super) fn is_unconnected(&self) -> bool {
+        matches!(self, Problem::Call(Failure { cause: CallError::Unsent(_), .. }))
+    }
+}
+
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Problem {
-        Problem::Retry(failure.to_string())
+        Problem::Call(failure)
     }
 }
 
@@ -128,6 +139,7 @@ impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Problem::Diverged(stop) => f.write_str(&stop.describe()),
+            Problem::Call(failure) => failure.fmt(f),
             Problem::Retry(text) => f.write_str(text),
             Problem::Restart(text) => f.write_str(text),
         }

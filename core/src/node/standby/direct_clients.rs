@@ -106,8 +106,8 @@ async fn observe_until(
 ) -> Result<Findings, Problem> {
     context.runtime.sleep(end.saturating_sub(context.clock.now())).await;
     let last = context.revision();
-    let later =
-        leases::sample(context, endpoint, &Vec::from_iter(earlier.iter().map(|it| it.id))).await?;
+    let ids = Vec::from_iter(leases::list(endpoint).await?);
+    let later = leases::sample(context, endpoint, &ids).await?;
     context.runtime.sleep(RESPONSE_DELAY).await;
     let traffic = Traffic::collect(context, after).await;
     let mut findings = Findings::default();
@@ -123,9 +123,9 @@ async fn observe_until(
     let earlier = BTreeMap::from_iter(earlier.iter().map(|sample| (sample.id, sample)));
     let (mut renewed, mut undecided) = (Vec::new(), 0);
     for sample in later.iter().filter(|sample| !traffic.explains(sample)) {
-        match earlier[&sample.id].was_renewed_by(sample) {
-            true => renewed.push(sample.id),
-            false => undecided += usize::from(earlier[&sample.id].renewal_due() > sample.at),
+        match earlier.get(&sample.id).filter(|earlier| !earlier.was_renewed_by(sample)) {
+            Some(earlier) => undecided += usize::from(earlier.renewal_due() > sample.at),
+            None => renewed.push(sample.id),
         }
     }
     if let Some(first) = renewed.first() {
@@ -134,8 +134,8 @@ async fn observe_until(
             BTreeSet::from_iter(renewed.iter().filter_map(|id| lessor.first_key_from(*id, b"")));
         let held = if keys.is_empty() { "no keys".to_owned() } else { name_keys(&keys) };
         findings.obstacles.push(format!(
-            "clients still renew leases at the primary directly ({} in all, such as {first:016x}, \
-             with {held}); move them to the standby's endpoints",
+            "clients still grant or renew leases at the primary directly ({} in all, such as \
+             {first:016x}, with {held}); move them to the standby's endpoints",
             renewed.len()
         ));
     }

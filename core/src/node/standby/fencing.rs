@@ -46,7 +46,8 @@ async fn round(context: &Context, term: u64) -> Result<(), Problem> {
     let is_etcd =
         |it: &Result<_, _>| matches!(it, Ok(Finding::FormerPrimary(it)) if it.coracle.is_none());
     context.progress.lock().answers_reads = findings.iter().any(is_etcd);
-    let mut worst = None;
+    let is_silent = |it: &Result<_, Problem>| matches!(it, Err(it) if it.is_unconnected());
+    let (is_reached, mut worst) = (!findings.iter().all(is_silent), None);
     for finding in findings {
         match finding {
             Ok(Finding::FormerPrimary(member)) => return renew(context, term, &member).await,
@@ -67,6 +68,11 @@ async fn round(context: &Context, term: u64) -> Result<(), Problem> {
              fenced",
             stop.detail
         )),
+        _ if !is_reached => Problem::Retry(
+            "the former primary does not respond; if it is gone for good, run `coracle ctl \
+             standby stop-fencing`"
+                .to_owned(),
+        ),
         other => other.unwrap_or(Problem::Restart("there is no endpoint")),
     })
 }

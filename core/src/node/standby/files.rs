@@ -100,10 +100,19 @@ pub(super) struct Download {
     _file: PartialFile,
 }
 
+impl Download {
+    pub(super) async fn open(context: &Context, file: PartialFile) -> Result<Download, Problem> {
+        let content = file.file.clone();
+        let seed = on_worker(context, move || Seed::open(content)).await?;
+        Ok(Download { seed: seed.map_err(|error| context.seed_problem(error))?, _file: file })
+    }
+}
+
+/// Saves a snapshot of the primary, and verifies its checksum.
 pub(super) async fn download(
     context: &Context,
     endpoint: Endpoint<'_>,
-) -> Result<Download, Problem> {
+) -> Result<PartialFile, Problem> {
     let endpoint = endpoint.with_timeout(SNAPSHOT_TIMEOUT).even_without_leader();
     let mut responses = endpoint.open::<SnapshotResponse>(path::SNAPSHOT, SnapshotRequest {});
     let first = responses.expect_next().await?;
@@ -133,9 +142,7 @@ pub(super) async fn download(
         let url = endpoint.url();
         return Err(Problem::Retry(format!("the snapshot from {url} fails its checksum")));
     }
-    let content = file.file.clone();
-    let seed = on_worker(context, move || Seed::open(content)).await?;
-    Ok(Download { seed: seed.map_err(|error| context.seed_problem(error))?, _file: file })
+    Ok(file)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

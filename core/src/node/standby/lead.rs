@@ -19,6 +19,9 @@ use crate::standby::{StandbyRole, continuity, fence};
 
 /// The first delay between attempts. It doubles up to [`POLL_INTERVAL`].
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Bound the delay after a snapshot that was downloaded in vain, which doubles too.
+const MIN_SEED_DELAY: Duration = Duration::from_millis(250);
+const MAX_SEED_DELAY: Duration = Duration::from_mins(10);
 /// The longest chain of standbys that is checked for a loop.
 const MAX_UPSTREAM: usize = 8;
 
@@ -51,6 +54,7 @@ async fn lead(context: &Context, term: u64) {
             context.runtime.sleep(MIN_RETRY_DELAY).await;
             continue;
         }
+        let earlier_seeds = context.progress.lock().failed_seeds;
         let is_over = || match (role, standby.role()) {
             (StandbyRole::Seeding | StandbyRole::Following | StandbyRole::Switching, now) => {
                 matches!(now, StandbyRole::Stopped | StandbyRole::Promoted)
@@ -76,7 +80,12 @@ async fn lead(context: &Context, term: u64) {
         handle(context, term, problem).await;
         let has_worked = context.clock.since(began) > POLL_INTERVAL * 5;
         delay = if has_worked { MIN_RETRY_DELAY } else { (delay * 2).min(POLL_INTERVAL) };
-        context.unless(is_over, context.runtime.sleep(delay)).await;
+        let failed_seeds = context.progress.lock().failed_seeds;
+        let pause = match failed_seeds > earlier_seeds {
+            true => (MIN_SEED_DELAY * (1 << failed_seeds.min(16))).min(MAX_SEED_DELAY),
+            false => delay,
+        };
+        context.unless(is_over, context.runtime.sleep(pause)).await;
     }
 }
 
@@ -99,6 +108,10 @@ async fn handle(context: &Context, term: u64, problem: Problem) {
             {
                 _ = context.propose(term, Step::Stop(stop)).await;
             }
+        }
+        // There is no copy to keep.
+        (Problem::Diverged(stop), _) => {
+            context.report(format!("the primary's history is inconsistent ({})", stop.detail));
         }
         (problem, _) => context.report(problem.to_string()),
     }
@@ -175,7 +188,18 @@ async fn join_primary(
     proofs: &mut verify::Backoff,
 ) -> Result<(), Problem> {
     let state = &context.state;
-    let member = choose(probe_all(context, |endpoint| probe_source(context, endpoint)).await)?;
+    let probed = probe_all(context, |endpoint| probe_source(context, endpoint)).await;
+    let members = Vec::from_iter(probed.iter().flatten());
+    if let Some(other) = members.iter().find(|it| it.seen.cluster_id != members[0].seen.cluster_id)
+    {
+        let mut urls = [members[0].endpoint.url(), other.endpoint.url()];
+        urls.sort_unstable();
+        return Err(Problem::Retry(format!(
+            "{} belong to different clusters; list only the primary's members in --standby-of",
+            urls.join(" and ")
+        )));
+    }
+    let member = choose(probed)?;
     // The members of a new cluster first agree on their protocol.
     while !state.members.protocol.is_at_least(protocol::STANDBY) {
         if context.peers.local_uptime() > POLL_INTERVAL * 5 {

@@ -185,9 +185,7 @@ pub(super) fn choose<'a>(results: Vec<Result<Member<'a>, Problem>>) -> Result<Me
         Ok(member) => (u8::from(member.is_leader()), String::new()),
         Err(Problem::Diverged(_)) => (2, String::new()),
         // The order is fixed, so that the reported problem does not change with each attempt.
-        Err(problem) => {
-            (3 + u8::from(problem.to_string().starts_with("cannot")), problem.to_string())
-        }
+        Err(problem) => (3 + u8::from(problem.is_unconnected()), problem.to_string()),
     };
     results.into_iter().min_by_key(rank).expect("there is an endpoint")
 }

@@ -5,9 +5,10 @@
 //! itself.
 
 mod forwarded;
+mod lockout;
+mod route;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,11 +16,11 @@ use futures_channel::oneshot;
 use prost::Message;
 
 use self::forwarded::{Effect, Forwarded};
+use self::route::Route;
 use super::client::{Endpoint, Failure, path};
 use super::context::Context;
 use super::probe::revision_query;
 use super::{accounts, control};
-use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::standby_command::Step;
 use crate::api::coraclepb::{AuthCommand, Command, LeaseChanges};
@@ -44,8 +45,7 @@ pub(super) struct Relay {
     context: Arc<Context>,
     authenticator: Arc<Authenticator>,
     reads: ReadBatches<oneshot::Sender<ReadResult>>,
-    /// How far the endpoint in use is from that of the leader's session.
-    offset: AtomicUsize,
+    route: Route,
 }
 
 fn unavailable(text: impl std::fmt::Display) -> Error {
@@ -63,7 +63,7 @@ fn client_error(failure: Failure) -> Error {
 impl Relay {
     pub(super) fn new(context: Arc<Context>, path: &RequestPath) -> Relay {
         let authenticator = path.authenticator.clone();
-        Relay { context, authenticator, reads: ReadBatches::new(), offset: AtomicUsize::new(0) }
+        Relay { context, authenticator, reads: ReadBatches::new(), route: Route::default() }
     }
 
     /// Confirms batches of reads until the node stops.
@@ -73,21 +73,6 @@ impl Relay {
             batch.into_iter().for_each(|reader| _ = reader.send(result.clone()));
         };
         self.reads.run(self.context.runtime, &self.context.clock, confirm).await;
-    }
-
-    fn endpoint(&self) -> Endpoint<'_> {
-        let followed = self.context.progress.lock().endpoint.unwrap_or(0);
-        self.context.client.at(followed + self.offset.load(Ordering::Relaxed))
-    }
-
-    /// Moves on to the next endpoint, if `failure` shows that this one does not work.
-    fn record_failure(&self, endpoint: Endpoint<'_>, failure: &Failure) {
-        let is_broken = failure.is_unsent() || failure.has_code(Code::Unavailable);
-        if is_broken && self.endpoint().index == endpoint.index {
-            let next =
-                (self.offset.load(Ordering::Relaxed) + 1) % self.context.client.endpoints.len();
-            self.offset.store(next, Ordering::Relaxed);
-        }
     }
 
     async fn with_timeout<T>(
@@ -117,19 +102,26 @@ impl Relay {
         Err(unavailable(format!("this standby cannot use its primary ({primary}): {cause}")))
     }
 
+    /// The endpoint for the next attempt; `None`, after a pause, if there is none yet.
+    async fn endpoint_or_pause(&self, began: Duration) -> Result<Option<Endpoint<'_>>, Error> {
+        let context = &self.context;
+        if !context.is_connected() {
+            return self.pause_or_fail(began, None).await.map(|()| None);
+        }
+        match self.route.endpoint(context).await {
+            Ok(endpoint) => Ok(Some(endpoint)),
+            Err(failure) => self.pause_or_fail(began, Some(failure)).await.map(|()| None),
+        }
+    }
+
     /// Makes a call that may be repeated, and confirms that the primary still was one.
     async fn query(&self, path: &'static str, request: Bytes) -> Relayed<Bytes> {
         let (context, began) = (&self.context, self.context.clock.now());
         let call = async {
             loop {
-                if !context.is_connected() {
-                    self.pause_or_fail(began, None).await?;
-                    continue;
-                }
-                let endpoint = self.endpoint();
+                let Some(endpoint) = self.endpoint_or_pause(began).await? else { continue };
                 match endpoint.call_encoded(path, request.clone()).await {
-                    Err(failure) if failure.is_unsent() || failure.has_code(Code::Unavailable) => {
-                        self.record_failure(endpoint, &failure);
+                    Err(failure) if self.route.report(context, endpoint, &failure) => {
                         self.pause_or_fail(began, Some(failure)).await?;
                     }
                     result => return Ok::<_, Error>(result.map_err(client_error)),
@@ -216,12 +208,10 @@ impl Relay {
             return Ok(PasswordCheck::Local);
         }
         for _ in context.client.all().take_while(|_| context.is_connected()) {
-            let endpoint = self.endpoint();
+            let Ok(endpoint) = self.route.endpoint(context).await else { continue };
             match endpoint.authenticate(request).await {
                 Ok(_) => return Ok(PasswordCheck::AcceptedByPrimary),
-                Err(failure) if failure.is_unsent() || failure.has_code(Code::Unavailable) => {
-                    self.record_failure(endpoint, &failure);
-                }
+                Err(failure) if self.route.report(context, endpoint, &failure) => {}
                 Err(Failure { cause: CallError::Failed(error), .. }) => return Err(error),
                 Err(failure) => return Err(unavailable(failure)),
             }
@@ -267,7 +257,11 @@ impl Relay {
             if context.is_promoted() {
                 return Ok(None);
             }
-            if !context.is_connected() {
+            let Some(endpoint) = self.endpoint_or_pause(began).await? else { continue };
+            // A user who has just lost the role root must not get it back with the standby's.
+            if matches!(request, CommandRequest::Auth(_))
+                && control::sync_accounts(context, Vec::new()).await.is_err()
+            {
                 self.pause_or_fail(began, None).await?;
                 continue;
             }
@@ -276,17 +270,15 @@ impl Relay {
                 continue;
             }
             let (before, regrants) = (context.revision(), context.record().regrants);
-            let endpoint = self.endpoint();
             let failure = match call.send(context, endpoint.index).await {
                 Ok(response) => {
-                    let (reply, effect) =
-                        forwarded::read_reply(context, request, before, response)?;
+                    let (reply, effect) = forwarded::read_reply(context, request, before, response)
+                        .inspect_err(|_| self.route.leave(context, endpoint))?;
                     return Ok(self.settle(effect, regrants).await?.then_some(reply));
                 }
                 Err(failure) => failure,
             };
-            self.record_failure(endpoint, &failure);
-            if !failure.is_unsent() && !failure.has_code(Code::Unavailable) {
+            if !self.route.report(context, endpoint, &failure) {
                 // The rejection may come from a primary that has been replaced.
                 context.read_index.linearize().await?;
                 if context.is_promoted() {
@@ -308,13 +300,6 @@ impl Relay {
     /// Checks the client's permissions, because the primary sees only the standby's user.
     async fn authorize(&self, who: &Identity, request: &CommandRequest) -> Result<(), Error> {
         let context = &self.context;
-        if let CommandRequest::Auth(AuthCommand { request: Some(AuthRequest::Enable(_)) }) = request
-            && !context.client.has_credentials()
-        {
-            let text = "authentication would lock this standby out of its primary; first restart \
-                        it with --standby-user and --standby-password-file";
-            return Err(Error::Other(Code::FailedPrecondition, text.to_owned()));
-        }
         // Another member may have just changed the permissions.
         context.read_index.linearize().await?;
         if matches!(request, CommandRequest::LeaseRevoke(_))
@@ -323,7 +308,11 @@ impl Relay {
             // The lease may have keys that have not arrived yet.
             self.linearize(0).await?;
         }
-        self.authenticator.authorizer(who).check_command(request)
+        self.authenticator.authorizer(who).check_command(request)?;
+        match request {
+            CommandRequest::Auth(AuthCommand { request: Some(it) }) => lockout::check(context, it),
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the `effect` of a write is durable here too. Returns false if a promotion has
@@ -371,7 +360,8 @@ impl Relay {
             if context.is_promoted() {
                 // A fence does not stop changes of users, so the switchover may have missed it.
                 let copied = context.record().auth;
-                let current = accounts::read_status(self.endpoint()).await;
+                let followed = context.progress.lock().endpoint.unwrap_or(0);
+                let current = accounts::read_status(context.client.at(followed)).await;
                 return current.map(|current| Some(current) == copied).map_err(unavailable);
             }
             context.leader.wait_before_retry().await?;

@@ -39,7 +39,9 @@ pub(super) async fn run(
     let auth = accounts::read_status(member.endpoint).await?;
     crate::log!(info, endpoint, revision, "copying a snapshot of the primary");
     context.report(String::new());
-    let download = files::download(context, member.endpoint).await?;
+    let file = files::download(context, member.endpoint).await?;
+    context.progress.lock().failed_seeds += 1;
+    let download = Download::open(context, file).await?;
     // A snapshot does not name its cluster, so check that the member is still the same.
     let position = Some(member.seen.position);
     member.refresh().await?;
@@ -64,6 +66,7 @@ pub(super) async fn run(
     }
     seeding.stage_changes().await?;
     seeding.publish(auth, member).await?;
+    context.progress.lock().failed_seeds = 0;
     crate::log!(info, endpoint, revision = context.revision(), "copied a snapshot of the primary");
     Ok(())
 }

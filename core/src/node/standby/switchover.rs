@@ -50,7 +50,7 @@ pub(super) async fn run(
     let Some(endpoint) = wait_until_ready(context, &mut response.obstacles).await else {
         return Ok(response);
     };
-    check_primary(context, &Member::probe(endpoint).await?, &mut response.obstacles).await?;
+    check_primary(context, &Member::probe(endpoint).await?, &mut response).await?;
     if request.dry_run || !response.obstacles.is_empty() {
         return Ok(response);
     }
@@ -117,29 +117,45 @@ fn own_obstacles(context: &Context) -> Vec<String> {
     obstacles
 }
 
+fn is_full(size: i64, quota: i64) -> bool {
+    size > quota / 100 * FULL_PERCENT
+}
+
+/// Why this cluster would reject writes after its promotion.
+pub(super) fn own_quota_problem(context: &Context) -> Option<String> {
+    let state = &context.state;
+    let (size, quota) = (state.backend.size_in_use() as i64, state.quota.bytes());
+    let has_alarm = !state.alarms.list(AlarmType::None).is_empty();
+    let text = "the standby has an alarm or is near its own quota, and would reject writes; raise \
+                --quota-backend-bytes, and see `coracle ctl alarm list`";
+    (has_alarm || (quota > 0 && is_full(size, quota))).then(|| text.to_owned())
+}
+
 async fn check_primary(
     context: &Context,
     member: &Member<'_>,
-    obstacles: &mut Vec<String>,
+    StandbyControlResponse { obstacles, warnings, .. }: &mut StandbyControlResponse,
 ) -> Result<(), Problem> {
-    let (state, status) = (&context.state, &member.status);
-    let is_full = |size: i64, quota: i64| quota > 0 && size > quota / 100 * FULL_PERCENT;
-    // Before 3.6, etcd does not report its quota. A larger database rules out the default.
-    let assumed = if status.db_size <= DEFAULT_QUOTA_BYTES { DEFAULT_QUOTA_BYTES } else { 0 };
-    let quota = if status.db_size_quota == 0 { assumed } else { status.db_size_quota };
-    if is_full(status.db_size, quota) || status.errors.iter().any(|it| it.contains("NOSPACE")) {
-        obstacles.push(format!(
-            "the primary, at {}, is near its quota, and a change of NOSPACE can lift a fence; \
-             compact and defragment it, and disarm that alarm",
+    let status = &member.status;
+    let near_quota = |adverb| {
+        format!(
+            "the primary, at {}, {adverb} near its quota, and NOSPACE can lift a fence; compact \
+             and defragment it",
             humanize_bytes(status.db_size.unsigned_abs())
-        ));
-    }
-    let has_alarm = !state.alarms.list(AlarmType::None).is_empty();
-    if has_alarm || is_full(state.backend.size_in_use() as i64, state.quota.bytes()) {
-        let text = "the standby has an alarm or is near its own quota, and would reject writes; \
-                    raise --quota-backend-bytes, and see `coracle ctl alarm list`";
+        )
+    };
+    if status.errors.iter().any(|it| it.contains("NOSPACE")) {
+        let text = "the primary has the alarm NOSPACE, whose end can lift a fence; compact and \
+                    defragment it, and disarm that alarm";
         obstacles.push(text.to_owned());
+    } else if status.db_size_quota > 0 {
+        obstacles.extend(is_full(status.db_size, status.db_size_quota).then(|| near_quota("is")));
+    } else if status.db_size <= DEFAULT_QUOTA_BYTES && is_full(status.db_size, DEFAULT_QUOTA_BYTES)
+    {
+        // Before 3.6, etcd does not report its quota.
+        warnings.push(near_quota("may be"));
     }
+    obstacles.extend(own_quota_problem(context));
     if member.seen.position.is_standby {
         obstacles.push("the primary is itself a standby; switch that one over first".to_owned());
     }

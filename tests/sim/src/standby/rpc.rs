@@ -103,8 +103,8 @@ impl Primary for RemoteSite {
         (!self.has_certificate).then_some(AuthenticateRequest { name, password })
     }
 
-    fn has_certificate(&self) -> bool {
-        self.has_certificate
+    fn certificate_name(&self) -> Option<String> {
+        self.has_certificate.then(|| ROOT.to_owned())
     }
 }
 

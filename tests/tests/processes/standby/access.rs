@@ -1,9 +1,9 @@
 //! Tests the standby's access to its primary, and its clients' access to it.
 
-use coracle_tests::programs;
 use coracle_tests::subprocess::free_address;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
+use coracle_tests::{commands, programs};
 
 use super::*;
 
@@ -55,12 +55,17 @@ fn a_standby_follows_over_tls_as_the_user_of_its_certificate() -> Result<()> {
     expect_problem(&endpoint.replace("https", "http"), "", [&primary.address, "https"])?;
 
     let flags = identity("root", "ca");
-    let standby = standby::start(&endpoint, 1, &Vec::from_iter(flags.split_whitespace()))?;
+    let mut standby = standby::start(&endpoint, 1, &Vec::from_iter(flags.split_whitespace()))?;
     standby::enable_auth(&standby)?;
     ctl(&standby, "put a 1")?;
     let direct = pki.expand("get a --cacert=$D/ca.pem --cert=$D/root.pem --key=$D/root.key");
     ensure!(ctl_at(&endpoint, &direct)? == "a\n1\n");
-    Ok(())
+
+    // A primary that rejects the certificate is not lost.
+    let flags = identity("client-expired", "ca");
+    restart_with(&mut standby, &Vec::from_iter(flags.split_whitespace()))?;
+    wait_for_problem(&standby, "--standby-cert-file")?;
+    expect_error(ctl(&standby, "standby failover"), "may be the working primary").map(drop)
 }
 
 #[test]
@@ -112,12 +117,43 @@ fn users_have_their_own_rights_and_lose_them_with_the_primary() -> Result<()> {
 }
 
 #[test]
-fn enabling_authentication_cannot_lock_the_standby_out() -> Result<()> {
-    let [primary, standby] = start_pair(ServerKind::Coracle)?;
-    expect_error(
-        standby::enable_auth(&standby).map(|()| String::new()),
-        "--standby-password-file",
-    )?;
-    ensure!(ctl(&primary, "auth status")?.contains("false"));
-    Ok(())
+fn no_change_through_the_standby_locks_it_out() -> Result<()> {
+    let [primary, mut standby] = start_pair(ServerKind::Coracle)?;
+    let enabled = standby::enable_auth(&standby).map(|()| String::new());
+    expect_error(enabled, "--standby-password-file")?;
+    restart_with(&mut standby, &["--standby-user=copy", &password_flag(&primary, "one")?])?;
+    standby.wait_healthy()?;
+    expect_error(ctl(&standby, "auth enable"), r#"add its user "copy""#)?;
+    ctl(&standby, "user add copy:one; user grant-role copy root; auth enable")?;
+    for line in ["user delete copy", "user revoke-role copy root"] {
+        expect_error(ctl(&standby, line), "another --standby-user")?;
+    }
+
+    let change_password = || {
+        fs::write(primary.dir().join("input"), "two\n")?;
+        let mut passwd =
+            standby::command(&standby.endpoint(0), "user passwd copy --interactive=false")?;
+        commands::run(passwd.stdin(fs::File::open(primary.dir().join("input"))?))
+    };
+    expect_error(change_password(), "write the new password")?;
+    fs::write(primary.dir().join("one.password"), "two")?;
+    change_password()?;
+    ctl(&standby, "put a 3 --user=copy:two").map(drop)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn an_administrator_who_is_demoted_at_the_primary_cannot_undo_that() -> Result<()> {
+    let pki = Pki::new()?;
+    // With JWTs, each change of users also outdates the standby's own token.
+    let jwt = "--auth-token=jwt,priv-key=$D/root.key,sign-method=HS256,ttl=10m";
+    let primary = Cluster::start_with(ServerKind::Etcd, 1, &[&pki.expand(jwt)])?;
+    ctl(&primary, "user add admin:one; user grant-role admin root")?;
+    standby::enable_auth(&primary)?;
+    let password = password_flag(&primary, standby::ROOT_PASSWORD)?;
+    let standby = standby::start(&primary.endpoints(), 1, &[&password])?;
+    ctl(&primary, "user revoke-role admin root")?;
+    let regrant = ctl(&standby, "user grant-role admin root --user=admin:one");
+    expect_error(regrant, "permission denied")?;
+    ctl(&standby, "put a 1").map(drop)
 }

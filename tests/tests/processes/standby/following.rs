@@ -148,7 +148,29 @@ fn a_standby_ignores_its_own_quota_and_compaction_settings() -> Result<()> {
     let standby = standby::start(&primary.endpoints(), 1, &flags)?;
     fill(&primary, 20_000)?;
     standby::wait_until_equal(&primary, &standby)?;
-    ctl(&standby, "get a --rev=2").map(drop)
+    ctl(&standby, "get a --rev=2")?;
+    let report = ctl(&standby, "standby failover --dry-run --force -w json")?;
+    ensure!(report.contains("raise --quota-backend-bytes"), "{report}");
+    Ok(())
+}
+
+#[test]
+fn a_leader_without_the_flag_hands_over_to_a_member_that_has_it() -> Result<()> {
+    let primary = Cluster::start(ServerKind::Coracle, 1)?;
+    let mut standby = Cluster::new(ServerKind::Coracle, 3, "http", &[DEFAULT_ELECTION_TIMEOUT])?;
+    let flag = format!("ETCD_STANDBY_OF={}", primary.endpoints());
+    standby.set_wrapper(&["env", &flag]);
+    let mut standby = standby.start_and_wait()?;
+    standby.set_wrapper(&[]);
+    for member in [1, 2] {
+        standby.stop(member)?;
+        standby.restart(member)?;
+    }
+    let list = eventually("the members", || Ok(ctl(&standby, "member list")))?;
+    let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());
+    let move_leader = format!("move-leader {}", id.context("the second member")?);
+    eventually("a transfer", || Ok(ctl_at(&standby.endpoints(), &move_leader)))?;
+    eventually("a write", || Ok(ctl(&standby, "put a 1"))).map(drop)
 }
 
 /// Puts `count` keys with the prefix `key/`.

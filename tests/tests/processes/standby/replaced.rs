@@ -161,3 +161,42 @@ fn a_standby_does_not_follow_itself() -> Result<()> {
     restart_with(&mut one, &[&format!("--standby-of={}", other.endpoints())])?;
     wait_for_problem(&one, "is this cluster, or follows it").map(drop)
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_primary_that_etcdutl_has_restored_with_a_raised_revision_is_followed() -> Result<()> {
+    let file = fs::canonicalize("data/snapshots/etcd-3.5.30-bumped.snapshot.db")?;
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
+        let flags = if kind == ServerKind::Coracle { "--bump-revision=0" } else { "" };
+        let primary = restore(kind, file.to_str(), flags)?;
+        let mut standby = standby::spawn(&primary.endpoints(), 1, &[])?;
+        standby.wait_healthy()?;
+        // The first restart resumes at the raised revision, and the second needs a new snapshot.
+        for lines in ["put c 1", "del a; put c 2; put c 3; compact 1007; put d 1"] {
+            standby.kill(0)?;
+            ctl(&primary, lines)?;
+            standby.restart(0)?;
+            standby::wait_until_equal(&primary, &standby)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn another_cluster_among_the_endpoints_gets_no_request() -> Result<()> {
+    let primary = Cluster::start(ServerKind::Coracle, 1)?;
+    let other = Cluster::start(ServerKind::Coracle, 1)?;
+    let links = [Link::new(&primary, Duration::ZERO)?, Link::new(&other, Duration::ZERO)?];
+    let spare = Link::new(&primary, Duration::ZERO)?;
+    let endpoints = [&links[0], &links[1], &spare].map(|it| it.endpoints.clone()).join(",");
+    links[1].set_cut(true);
+    spare.set_cut(true);
+    let standby = standby::start(&endpoints, 1, &[])?;
+    ctl(&standby, "put a 1")?;
+    links[1].set_cut(false);
+    spare.set_cut(false);
+    links[0].set_cut(true);
+    eventually("a write", || Ok(ctl(&standby, "put a 2")))?;
+    ensure!(value(&primary, "a")? == "2" && revision(&other)? == 1);
+    Ok(())
+}

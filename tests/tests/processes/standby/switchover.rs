@@ -69,6 +69,18 @@ fn a_switchover_names_the_keys_that_are_written_or_renewed_directly() -> Result<
 }
 
 #[test]
+fn a_switchover_refuses_while_leases_are_granted_directly() -> Result<()> {
+    let [primary, standby] = start_pair(ServerKind::Coracle)?;
+    thread::scope(|scope| {
+        let refused = scope.spawn(|| ctl(&standby, "standby switchover --observe=3s"));
+        while !refused.is_finished() {
+            grant(&primary, 600)?;
+        }
+        expect_error(refused.join().expect("no panic"), "still grant or renew leases").map(drop)
+    })
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn a_lifted_fence_is_reported_and_renewed() -> Result<()> {
     let [primary, standby] = start_pair(ServerKind::Etcd)?;

@@ -65,7 +65,7 @@ fn status_describes_the_fence_after_a_promotion() {
     let fencing = Fencing::Fenced.into();
     let lifted = promoted(Promotion { fencing, lifts: 1, former_revision: 43, ..<_>::default() });
     let result = run_with("standby status", lifted);
-    let fence = "raised; lifted and renewed 1 time; its revisions 41 to 43 are missing here\n";
+    let fence = "raised; lifted and renewed 1 time; this cluster lacks its last 3 revisions\n";
     assert!(result.code == 0 && result.stdout.ends_with(fence), "{result:?}");
 }
 
@@ -75,7 +75,10 @@ fn a_switchover_lists_its_obstacles() {
     let standby = StandbyControlResponse { obstacles, ..<_>::default() };
     let line = "standby switchover --dry-run --observe=2s";
     let result = run(line, Script { standby, ..Script::default() });
-    assert_eq!(result.stderr, "Error: cannot switch over:\n- one\n- two\n");
+    assert!(
+        result.stderr.ends_with("...\nError: cannot switch over:\n- one\n- two\n"),
+        "{result:?}"
+    );
     let request = StandbyControlRequest::new(StandbyAction::Switchover);
     let request = StandbyControlRequest { dry_run: true, observe_millis: 2_000, ..request };
     assert_eq!((result.code, result.log), (1, vec![format!("{request:?}")]));

@@ -1,0 +1,71 @@
+//! Chooses the member of the primary to which this member sends its clients' requests.
+
+use super::forwarded::is_from_primary;
+use crate::error::Code;
+use crate::node::standby::client::{Endpoint, Failure};
+use crate::node::standby::context::Context;
+use crate::platform::CallError;
+use crate::sync::Mutex;
+
+/// Uses the endpoint that the leader follows, and the next ones while that fails.
+#[derive(Default)]
+pub(super) struct Route(Mutex<Choice>);
+
+#[derive(Default)]
+struct Choice {
+    followed: usize,
+    index: usize,
+    /// Whether the endpoint has responded as a member of the primary since its last failure.
+    is_checked: bool,
+}
+
+impl Route {
+    /// The endpoint to use. Another cluster at its address gets no request.
+    pub(super) async fn endpoint<'a>(&self, context: &'a Context) -> Result<Endpoint<'a>, Failure> {
+        let followed = context.progress.lock().endpoint.unwrap_or(0);
+        let endpoint = {
+            let mut choice = self.0.lock();
+            if choice.followed != followed {
+                *choice = Choice { followed, index: followed, is_checked: false };
+            }
+            let endpoint = context.client.at(choice.index);
+            if choice.is_checked {
+                return Ok(endpoint);
+            }
+            endpoint
+        };
+        let (least, url) = (context.revision(), endpoint.url());
+        let text = match endpoint.read_revision(0).await {
+            Ok(header) if is_from_primary(context, least, header) => {
+                let mut choice = self.0.lock();
+                choice.is_checked |= choice.index == endpoint.index;
+                return Ok(endpoint);
+            }
+            Ok(_) => format!("the cluster at {url} has another history"),
+            Err(failure) => failure.to_string(),
+        };
+        self.leave(context, endpoint);
+        Err(Failure { endpoint: url.to_owned(), cause: CallError::Unsent(text) })
+    }
+
+    /// Leaves `endpoint` if `failure` shows that it does not work, and returns whether it does.
+    pub(super) fn report(
+        &self,
+        context: &Context,
+        endpoint: Endpoint<'_>,
+        failure: &Failure,
+    ) -> bool {
+        let is_broken = failure.is_unsent() || failure.has_code(Code::Unavailable);
+        if is_broken {
+            self.leave(context, endpoint);
+        }
+        is_broken
+    }
+
+    pub(super) fn leave(&self, context: &Context, endpoint: Endpoint<'_>) {
+        let mut choice = self.0.lock();
+        if choice.index == endpoint.index {
+            (choice.index, choice.is_checked) = (context.client.at(choice.index + 1).index, false);
+        }
+    }
+}
