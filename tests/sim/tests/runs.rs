@@ -10,6 +10,7 @@ use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Req
 use coracle_sim::fault::{Fault, FaultKind, UNTIL_HEALED, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::recoveries::RecoveryPlan;
+use coracle_sim::standby::StandbyPlan;
 use coracle_sim::{Plan, Run};
 
 /// This environment variable makes the test process print only the trace's hash.
@@ -64,6 +65,25 @@ fn a_recovery_run_is_deterministic() {
 fn recovery_runs_that_once_failed_pass() {
     for seed in [215, 290] {
         assert_eq!(RecoveryPlan::draw(seed, None).run().violation, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_standby_run_is_deterministic() {
+    let plan = StandbyPlan::draw(12, None);
+    let outcome = plan.run();
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.counts["acknowledged writes"] > 100, "{:?}", outcome.counts);
+    assert!(outcome == plan.run());
+}
+
+/// With seed 23, refreshes of passwords starved the copy of users. With seed 25, the fence of an
+/// aborted switchover kept the former primary from rejoining. With seed 36, such a fence was never
+/// lifted from a former standby.
+#[test]
+fn standby_runs_that_once_failed_pass() {
+    for seed in [23, 25, 36] {
+        assert_eq!(StandbyPlan::draw(seed, None).run().violation, None, "seed {seed}");
     }
 }
 

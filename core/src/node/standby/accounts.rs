@@ -154,8 +154,12 @@ async fn copy_passwords(
     endpoint: Endpoint<'_>,
 ) -> Result<(), Problem> {
     let download = Download::open(context, files::download(context, endpoint).await?).await?;
-    let changes =
-        from_snapshot(&context.record(), context.state.auth.export(), &download.seed.auth);
+    let (record, own) = (context.record(), context.state.auth.export());
+    let changes = from_snapshot(&record, own.clone(), &download.seed.auth);
+    // Each command makes a running `copy` start over, which a slow link would then never finish.
+    if changes.users == own.users && changes.passwords == record.passwords {
+        return Ok(());
+    }
     context.propose(term, Step::Accounts(changes)).await
 }
 
