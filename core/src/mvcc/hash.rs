@@ -88,7 +88,7 @@ impl HashKvSteps {
 
     /// Computes the hash that the store would have after a compaction at `revision`. The hash fails
     /// with [`Error::Compacted`] if the store has been compacted further.
-    pub(crate) fn as_compacted_at(self, revision: i64) -> HashKvSteps {
+    pub(crate) fn with_compact_revision(self, revision: i64) -> HashKvSteps {
         HashKvSteps { compact_revision: Some(revision), ..self }
     }
 

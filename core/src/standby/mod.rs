@@ -14,7 +14,7 @@
 //!
 //! | module | decides |
 //! |---|---|
-//! | [`continuity`] | whether the cluster at the primary's address continues the standby's history |
+//! | [`continuity`] | whether the cluster at the primary's address continues the history |
 //! | [`fragments`], [`assembler`] | how the events of a watch become log entries |
 //! | [`seed`] | whether a snapshot continues the history, and which of its changes are new |
 //! | [`accounts`] | whether a change of users or roles may hide a new password |

@@ -131,13 +131,21 @@ impl PeerService {
         pb::PeerResponse { response: Some(response), summary }
     }
 
-    async fn hand_over_to(&self, successor: u64) {
-        let status = self.consensus.status();
-        if status.is_leader && status.voters.contains(&successor) {
-            let (successors, limit) = ([successor], self.config.election_timeout);
-            // It logs a failure, and the peer asks again.
-            _ = self.leader_transfer.transfer_to_one_of(&successors, limit).await;
+    async fn standby(
+        &self,
+        from: u64,
+        request: pb::StandbyPeerRequest,
+    ) -> Result<Box<pb::StandbyPeerResponse>, Error> {
+        let link = self.router.link();
+        // Only a member with `--standby-of` asks, and only such a leader can follow the primary.
+        if link.is_err() && self.router.is_standby() {
+            let (status, limit) = (self.consensus.status(), self.config.election_timeout);
+            if status.is_leader && status.voters.contains(&from) {
+                // It logs a failure, and the peer asks again.
+                _ = self.leader_transfer.transfer_to_one_of(&[from], limit).await;
+            }
         }
+        link?.clone().handle_peer(request).await.map(Box::new)
     }
 
     /// Validates `request`, and checks its sender for divergence from this member. Returns the
@@ -261,12 +269,7 @@ impl PeerService {
             ),
             Request::Space(_) => Response::Space(self.space.local_space()),
             Request::Standby(message) => {
-                // Only a member with `--standby-of` asks, and only such a leader can follow.
-                if self.router.is_standby() && self.router.link().is_err() {
-                    self.hand_over_to(from).await;
-                }
-                let handled = async { self.router.link()?.clone().handle_peer(message).await };
-                into_response(handled.await.map(Box::new), Response::Standby)
+                into_response(Box::pin(self.standby(from, message)).await, Response::Standby)
             }
             Request::Report(_) => error_response(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => {

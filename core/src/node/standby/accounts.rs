@@ -33,7 +33,7 @@ pub(super) async fn run(
         copy(context, term, endpoint, Vec::new()).await?;
         {
             let mut progress = context.progress.lock();
-            progress.checked_at = Some(began).filter(|_| !progress.has_foreign_fence);
+            progress.checked_at = (!progress.has_foreign_fence).then_some(began);
         }
         context.runtime.sleep(POLL_INTERVAL).await;
     }

@@ -224,8 +224,8 @@ async fn join_primary(
         }
         None => {
             return Err(Problem::Retry(format!(
-                "this cluster has data that the primary at {} is not known to continue; \
-                     remove --standby-of to keep it, or start the standby with empty data directories",
+                "this cluster has data that the primary at {} is not known to continue; remove \
+                 --standby-of to keep it, or start the standby with empty data directories",
                 member.endpoint.url()
             )));
         }

@@ -131,7 +131,7 @@ pub(super) async fn compare(
         .timeout(POLL_INTERVAL, context.wait_until(|| context.revision() >= revision))
         .await;
     let store = context.state.store.clone();
-    let mut steps = HashKvSteps::new(revision).as_compacted_at(theirs.compact_revision);
+    let mut steps = HashKvSteps::new(revision).with_compact_revision(theirs.compact_revision);
     let own = run_in_steps(&context.backend_worker, move || steps.step(&store)).await;
     Ok(match context.or_stop(own)? {
         Ok(own) if own.hash == theirs.hash => Comparison::Equal { revision },
