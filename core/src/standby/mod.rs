@@ -185,13 +185,27 @@ impl StandbyRecord {
     }
 }
 
+/// A standby's doubts about a lease are negative checkpoints, which count as none.
 impl LeaseRecord {
-    /// A lease whose TTL is not known yet. Its negative checkpoint marks it, and counts as none.
+    const PROVISIONAL: i64 = -1;
+    const EMPTIED: i64 = -2;
+
+    /// A lease whose TTL is not known yet.
     pub(crate) fn provisional(id: i64) -> LeaseRecord {
-        LeaseRecord { id, ttl: PROVISIONAL_TTL, remaining_ttl: -1 }
+        LeaseRecord { id, ttl: PROVISIONAL_TTL, remaining_ttl: Self::PROVISIONAL }
     }
 
-    pub(crate) fn is_provisional(&self) -> bool {
+    /// This lease after a revision that has deleted its last keys, and so may have been its end.
+    pub(crate) fn emptied(self) -> LeaseRecord {
+        if self.is_doubtful() { self } else { LeaseRecord { remaining_ttl: Self::EMPTIED, ..self } }
+    }
+
+    pub(crate) fn is_emptied(&self) -> bool {
+        self.remaining_ttl == Self::EMPTIED
+    }
+
+    /// Whether the primary must be asked about the lease.
+    pub(crate) fn is_doubtful(&self) -> bool {
         self.remaining_ttl < 0
     }
 }

@@ -36,10 +36,13 @@ impl ReplicatedState {
                 record.stop_following(StandbyStop::other_history(revision));
                 return false;
             }
-            let mut txn = self.store.write();
+            let (mut txn, mut first_lease) = (self.store.write(), None);
             for (event, kv) in events.iter().filter_map(|it| Some((it, it.kv.as_ref()?))) {
                 if event.r#type() == EventType::Delete {
-                    let detach = &mut |lease, key: &[u8]| self.lessor.detach(lease, key);
+                    let detach = &mut |lease, key: &[u8]| {
+                        first_lease.get_or_insert(lease);
+                        self.lessor.detach(lease, key);
+                    };
                     txn.delete_range(&KeyRange::Key(&kv.key), detach);
                 } else {
                     let from = txn.put(kv.key.clone(), kv.value.clone(), kv.lease);
@@ -48,6 +51,9 @@ impl ReplicatedState {
             }
             _ = self.publish(Ok(((), txn.commit())));
             self.timeline.record_revision(unix_millis);
+            if events.iter().all(|event| event.r#type() == EventType::Delete) {
+                self.doubt_if_empty(first_lease.unwrap_or(0));
+            }
         }
         true
     }
@@ -64,6 +70,20 @@ impl ReplicatedState {
             }
             self.lessor.attach(to, Bytes::copy_from_slice(key));
         }
+    }
+
+    /// The end of a lease has no event of its own, so a revision that empties one may be its end.
+    fn doubt_if_empty(&self, id: i64) {
+        let emptied = self.lessor.lease_record(id).filter(|_| self.lessor.key_count(id) == 0);
+        emptied.into_iter().for_each(|lease| self.upsert_lease(lease.emptied()));
+    }
+
+    /// Removes the leases that may have ended with the deletion of their keys. Otherwise their
+    /// holders could go on renewing them, and believe that they still have those keys.
+    pub(super) fn drop_doubtful_leases(&self, record: &mut StandbyRecord) {
+        let doubtful = self.lessor.lease_records().into_iter().filter(LeaseRecord::is_doubtful);
+        let (revoked, regrants) = (doubtful.map(|lease| lease.id).collect(), record.regrants);
+        self.copy_leases(record, LeaseChanges { revoked, regrants, ..LeaseChanges::default() });
     }
 
     fn upsert_lease(&self, lease: LeaseRecord) {
@@ -110,8 +130,12 @@ impl ReplicatedState {
         }
         (record.staged_attempt, record.staged_count) = (0, 0);
         let Some(SeedState { leases, accounts, position }) = seed else {
-            self.store
-                .publish_staged(revision, compact_revision, &mut |it| self.move_to_lease(it))?;
+            let mut first_lease = None;
+            self.store.publish_staged(revision, compact_revision, &mut |change| {
+                first_lease.get_or_insert(change.from);
+                self.move_to_lease(change);
+            })?;
+            self.doubt_if_empty(first_lease.unwrap_or(0));
             match revision == after + 1 {
                 true => self.hub.publish(RevisionEvents::oversized(revision, (Bytes::new(), None))),
                 false => self.hub.reset(revision),

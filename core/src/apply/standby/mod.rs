@@ -151,6 +151,7 @@ impl ReplicatedState {
         self.discard_staged(record)?;
         self.copy_leases(record, leases.unwrap_or_default());
         if is_failover {
+            self.drop_doubtful_leases(record);
             let source = RecoverySource { cluster_id: record.primary_cluster_id, generation: 0 };
             self.recoveries.mark(RecoveryMark {
                 id: fence,

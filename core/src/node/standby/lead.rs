@@ -211,25 +211,24 @@ async fn join_primary(
     let (fenced_by, revision) = (state.standby.fenced_by(), context.revision());
     let is_empty = revision == 1 && state.lessor.count() == 0 && state.auth.users().is_empty();
     let related = member.coracle.as_ref();
-    let data = match related
-        .and_then(|it| continuity::relation_to_successor(fenced_by, revision, it))
-    {
-        Some(data) => data,
-        None if is_empty && fenced_by.is_none() => Data::Empty,
-        None if fenced_by.is_none()
-            && revision > 1
-            && is_prefix(context, &member, proofs).await? =>
-        {
-            Data::Prefix
-        }
-        None => {
-            return Err(Problem::Retry(format!(
-                "this cluster has data that the primary at {} is not known to continue; remove \
+    let data =
+        match related.and_then(|it| continuity::relation_to_successor(fenced_by, revision, it)) {
+            Some(data) => data,
+            None if is_empty && fenced_by.is_none() => Data::Empty,
+            None if fenced_by.is_none()
+                && revision > 1
+                && is_prefix(context, &member, proofs).await? =>
+            {
+                Data::Prefix
+            }
+            None => {
+                return Err(Problem::Retry(format!(
+                    "this cluster has data that the primary at {} is not known to continue; remove \
                  --standby-of to keep it, or start the standby with empty data directories",
-                member.endpoint.url()
-            )));
-        }
-    };
+                    member.endpoint.url()
+                )));
+            }
+        };
     begin(context, term, &member, data).await
 }
 

@@ -72,9 +72,7 @@ pub(super) async fn changes(
 ) -> Result<LeaseChanges, Failure> {
     let (lessor, regrants) = (&context.state.lessor, context.record().regrants);
     let doubtful = lessor.lease_records().into_iter();
-    ids.extend(
-        doubtful.filter(|it| it.is_provisional() || !listed.contains(&it.id)).map(|it| it.id),
-    );
+    ids.extend(doubtful.filter(|it| it.is_doubtful() || !listed.contains(&it.id)).map(|it| it.id));
     ids.extend(listed.iter().filter(|id| !lessor.exists(**id)));
     ids.sort_unstable();
     ids.dedup();

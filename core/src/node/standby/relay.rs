@@ -23,9 +23,10 @@ use super::probe::revision_query;
 use super::{accounts, control};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::standby_command::Step;
-use crate::api::coraclepb::{AuthCommand, Command, LeaseChanges};
+use crate::api::coraclepb::{AuthCommand, Command, GrantedLease, LeaseChanges, LeaseRecord};
 use crate::api::etcdserverpb::AuthenticateRequest;
 use crate::api::identity::Identity;
+use crate::api::mvccpb::event::EventType;
 use crate::api::reply::{Outcome, Reply};
 use crate::audit::PendingAudit;
 use crate::auth::{Caller, ROOT_USER};
@@ -326,7 +327,13 @@ impl Relay {
                 if has_written {
                     context.forwarded.lock().record_write(revision, context.clock.now());
                 }
-                return self.wait_for(revision).await.map(|()| true);
+                self.wait_for(revision).await?;
+                // This write was no revocation, so a failover must keep a lease that it empties.
+                let Some(lease) = has_written.then(|| self.emptied_by(revision)).flatten() else {
+                    return Ok(true);
+                };
+                let granted = vec![GrantedLease { id: lease.id, ttl: lease.ttl }];
+                Step::Leases(LeaseChanges { granted, ..LeaseChanges::default() })
             }
             Effect::Accounts { logged_out } => return self.settle_accounts(logged_out).await,
             Effect::Compaction { revision, compacted } => {
@@ -352,6 +359,15 @@ impl Relay {
             context.leader.wait_before_retry().await?;
         }
         Ok(true)
+    }
+
+    /// The lease that is in doubt because `revision` has deleted its last keys.
+    fn emptied_by(&self, revision: i64) -> Option<LeaseRecord> {
+        let (context, store) = (&self.context, &self.context.state.store);
+        let first = context.or_stop(store.events_of(revision, 0..1)).ok()?.ok()?.pop()?.event;
+        let key = first.kv.filter(|_| first.r#type == i32::from(EventType::Delete))?.key;
+        let former = context.or_stop(store.value_at(&key, revision - 1)).ok()??;
+        context.state.lessor.lease_record(former.lease).filter(LeaseRecord::is_emptied)
     }
 
     async fn settle_accounts(&self, logged_out: Vec<String>) -> Result<bool, Error> {

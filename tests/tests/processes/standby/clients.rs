@@ -55,7 +55,7 @@ fn a_write_that_the_standby_has_acknowledged_is_at_both_sites() -> Result<()> {
     let link = Link::new(&primary, Duration::from_millis(50))?;
     let mut standby = standby::start(&link.endpoints, 1, &[])?;
     let (with_key, without_keys) = (grant(&standby, 700)?, grant(&standby, 800)?);
-    ctl(&standby, &format!("put a 1 --lease={with_key}"))?;
+    ctl(&standby, &format!("put b 1 --lease={without_keys}; put a 1 --lease={with_key}; del b"))?;
     standby.kill(0)?;
     ensure!(value(&primary, "a")? == "1");
     primary.kill(0)?;
@@ -67,4 +67,18 @@ fn a_write_that_the_standby_has_acknowledged_is_at_both_sites() -> Result<()> {
         ensure!(found.contains(ttl), "{found}");
     }
     Ok(())
+}
+
+#[test]
+fn a_failover_does_not_revive_a_lease_whose_keys_are_gone() -> Result<()> {
+    let primary = Cluster::start(ServerKind::Coracle, 1)?;
+    let link = Link::new(&primary, Duration::from_millis(200))?;
+    let standby = standby::start(&link.endpoints, 1, &[])?;
+    let lease = grant(&standby, 600)?;
+    ctl(&standby, &format!("put a 1 --lease={lease}"))?;
+    ctl(&primary, &format!("lease revoke {lease}"))?;
+    eventually("the delete", || Ok(value(&standby, "a")?.is_empty()))?;
+    link.set_cut(true);
+    ctl(&standby, "standby failover")?;
+    expect_error(ctl(&standby, &format!("put a 2 --lease={lease}")), "lease not found").map(drop)
 }
