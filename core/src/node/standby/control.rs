@@ -40,7 +40,7 @@ pub(super) async fn call_member(
     let is_command = matches!(request, Request::Control(_));
     let timeout = if is_command { COMMAND_TIMEOUT } else { context.config.request_timeout() };
     let request = peer_request::Request::Standby(StandbyPeerRequest { request: Some(request) });
-    match context.peers.call_peer(id, request, timeout).await.map_err(unavailable)? {
+    match context.peers.call_peer(id, request, timeout).await.map_err(|_| Error::LeaderChanged)? {
         peer_response::Response::Standby(response) => Ok(*response),
         peer_response::Response::Error(status) => {
             Err(Error::from_wire(status.code, status.message))
@@ -180,9 +180,7 @@ pub(super) async fn request(
         Ok(executed) => decode_response(executed.message)?,
         Err(_) if was_standby && context.is_promoted() && !request.dry_run => <_>::default(),
         Err(Error::LeaderChanged | Error::NotLeader) => {
-            return Err(unavailable(
-                "the standby's leader has changed, and nothing else has; retry",
-            ));
+            return Err(unavailable("the standby's leader was lost before a promotion; retry"));
         }
         Err(error) => return Err(error),
     };

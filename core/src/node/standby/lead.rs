@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle_api::standby::StandbyStatus;
-use futures_util::future::join;
+use futures_util::future::join3;
 
 use super::client::Endpoint;
 use super::context::{Context, POLL_INTERVAL, Problem};
@@ -38,7 +38,14 @@ pub(super) async fn run(context: &Context) {
         drop(changed);
         let work = async {
             context.consensus.wait_applied_after(role.term - 1).await;
-            join(lead(context, role.term), switchover::abort_orphans(context, role.term)).await
+            let term = role.term;
+            let verify = async {
+                loop {
+                    handle(context, term, Problem::Diverged(verify::run(context, term).await))
+                        .await;
+                }
+            };
+            join3(lead(context, term), switchover::abort_orphans(context, term), verify).await
         };
         context.leader.while_leading(role.term, work).await;
     }

@@ -6,8 +6,9 @@
 //! | `control` | every member | passes commands to the leader, and handles its peers' requests |
 //! | `lead` | the leader | chooses its work by the role; joins a primary |
 //! | `session` | the leader | follows one member of the primary until something fails |
-//! | `stream`, `seeding` | a session | copies revisions from a watch, or from a snapshot |
-//! | `leases`, `accounts`, `verify` | a session | copies leases and users; compares hashes |
+//! | `stream`, `watch`, `seeding` | a session | copies revisions from watches, or from a snapshot |
+//! | `leases`, `accounts` | a session | copies leases and users |
+//! | `verify` | the leader | compares hashes |
 //! | `switchover`, `failover`, `fencing` | the leader | promotes the standby; fences the primary |
 //! | `probe`, `client`, `files` | any | reads a primary's member; makes calls; snapshot files |
 
@@ -28,6 +29,7 @@ mod session;
 mod stream;
 mod switchover;
 mod verify;
+mod watch;
 
 use std::sync::Arc;
 

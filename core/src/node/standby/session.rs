@@ -18,7 +18,8 @@ use futures_util::future::{Either, select, select_all};
 use super::context::{Context, POLL_INTERVAL, Problem};
 use super::probe::Member;
 use super::stream::{self, LiveWatch};
-use super::{accounts, lead, leases, seeding, verify};
+use super::watch::ETCD_BATCH;
+use super::{accounts, lead, leases, seeding};
 use crate::api::coraclepb::standby_command::Step;
 use crate::api::coraclepb::{PrimaryPosition, StagedPublication};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
@@ -28,7 +29,6 @@ use crate::standby::{StandbyRole, continuity, fence};
 /// blocks writes meanwhile. Beyond these sizes, a snapshot hurts it less.
 const MAX_BACKLOG_REVISIONS: i64 = 20_000;
 const MAX_BACKLOG_BYTES: i64 = 64 << 20;
-const ETCD_WATCH_BATCH: i64 = 1_000;
 /// How long the live watch may be silent although the primary has newer revisions.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -44,7 +44,7 @@ pub(super) async fn run(context: &Context, term: u64) -> Result<Infallible, Prob
     context.progress.lock().version = member.product();
     let live = &LiveWatch::new(context, max_backlog(context, &member));
     let watch = live.open(&member).await?;
-    let (endpoint, drops_deletes) = (member.endpoint, member.drops_compacted_deletes());
+    let endpoint = member.endpoint;
     let follow = async {
         catch_up(context, term, &mut member, live).await?;
         check_fences(context, &member).await?;
@@ -56,11 +56,10 @@ pub(super) async fn run(context: &Context, term: u64) -> Result<Infallible, Prob
             accounts::run(context, term, endpoint).boxed(),
             accounts::refresh_passwords(context, term, endpoint).boxed(),
             accounts::revoke_doubtful_tokens(context, term).boxed(),
-            verify::run(context, term, endpoint).boxed(),
         ];
         select_all(tasks).await.0
     };
-    match select(pin!(follow), pin!(live.receive(watch, drops_deletes))).await {
+    match select(pin!(follow), pin!(live.receive(watch))).await {
         Either::Left((ended, _)) => ended,
         // The session still applies what it has received.
         Either::Right(((), follow)) => follow.await,
@@ -94,7 +93,7 @@ fn max_backlog(context: &Context, member: &Member<'_>) -> i64 {
     let store = &context.state.store;
     let changes = member.revision() - store.compact_revision() + store.key_count() as i64;
     let change_bytes = member.status.db_size_in_use / changes.max(1);
-    (MAX_BACKLOG_BYTES / change_bytes.max(1)).clamp(ETCD_WATCH_BATCH, MAX_BACKLOG_REVISIONS)
+    (MAX_BACKLOG_BYTES / change_bytes.max(1)).clamp(ETCD_BATCH, MAX_BACKLOG_REVISIONS)
 }
 
 /// Checks the history, and brings the standby to the revision at which `live` begins.

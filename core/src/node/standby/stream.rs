@@ -3,19 +3,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use super::client::{Endpoint, Responses};
 use super::context::{Context, Problem};
 use super::probe::Member;
+use super::watch::{Source, Tail, Watch};
 use crate::api::coraclepb::StandbyStop;
 use crate::api::coraclepb::standby_command::Step;
-use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use crate::api::mvccpb::Event;
-use crate::error::Code;
+use crate::api::etcdserverpb::WatchResponse;
 use crate::notify::Notify;
-use crate::platform::yield_now;
 use crate::standby::assembler::{Assembler, revision_of};
 use crate::standby::continuity::{self, Overlap};
-use crate::standby::fragments::Fragments;
 use crate::sync::Mutex;
 
 /// The live watch is read ahead of the log by up to this much memory.
@@ -23,66 +19,6 @@ const BUFFER_BYTES: usize = 128 << 20;
 /// etcd stops serving a watch from memory when it is not read. After this long, it is better
 /// closed than left to reread its backlog.
 const MAX_BLOCKED: Duration = Duration::from_secs(2);
-/// How long the primary may take for a response from its history. A large revision takes seconds.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
-/// A timeout that never ends an idle watch.
-const IDLE_TIMEOUT: Duration = Duration::from_hours(24 * 365);
-
-/// A watch of all keys.
-pub(super) struct Watch<'a> {
-    endpoint: Endpoint<'a>,
-    responses: Responses<'a, WatchResponse>,
-    fragments: Fragments,
-    /// The primary's revision when the watch was created.
-    created_at: i64,
-}
-
-impl<'a> Watch<'a> {
-    /// Opens a watch whose next response may take `timeout`.
-    async fn open(
-        member: &Member<'a>,
-        start_revision: i64,
-        timeout: Duration,
-    ) -> Result<Watch<'a>, Problem> {
-        let (key, range_end, endpoint) = ("\0".into(), "\0".into(), member.endpoint);
-        // etcd's fragments are too slow; see `Fragments`.
-        let fragment = member.coracle.is_some();
-        let create =
-            WatchCreateRequest { key, range_end, start_revision, fragment, ..<_>::default() };
-        let mut responses = endpoint.watch(create);
-        let created = responses.expect_next().await?;
-        endpoint.check_not_canceled(&created)?;
-        responses.set_timeout(timeout);
-        let created_at = created.header.unwrap_or_default().revision;
-        Ok(Watch { endpoint, responses, fragments: Fragments::default(), created_at })
-    }
-
-    async fn next(&mut self, context: &Context) -> Result<WatchResponse, Problem> {
-        if self.fragments.is_empty() {
-            self.fragments = match self.responses.expect_encoded().await {
-                Err(failure) if failure.has_code(Code::OutOfRange) => {
-                    context.progress.lock().needs_snapshot = true;
-                    return Err(Problem::Restart("a watch response exceeds its bound"));
-                }
-                response => Fragments::new(response?),
-            };
-        } else {
-            yield_now().await;
-        }
-        let invalid = |error| Problem::Retry(format!("the primary's watch is invalid: {error}"));
-        let response = self.fragments.next().map_err(invalid)?;
-        self.endpoint.check_not_canceled(&response).map(|()| response)
-    }
-}
-
-/// Fails if an old etcd may have left deletes out of `events`, which it has read from its history.
-async fn check_not_compacted(endpoint: Endpoint<'_>, events: &[Event]) -> Result<(), Problem> {
-    let Some(first) = events.first().map(revision_of) else { return Ok(()) };
-    match endpoint.compaction_after(first - 1).await? {
-        Some(_) => Err(Problem::Restart("the primary has compacted past the standby")),
-        None => Ok(()),
-    }
-}
 
 /// Watches from the standby's last revision, which must be the primary's too, and applies the
 /// revisions up to `until`. If the primary `is_compacted` at that last revision, it may have
@@ -103,7 +39,7 @@ pub(super) async fn catch_up(
     if overlap.is_none() && last >= until {
         return Ok(());
     }
-    let mut watch = Watch::open(member, last, HISTORY_TIMEOUT).await?;
+    let mut watch = Watch::open(Source::new(member), Some(last)).await?;
     let mut assembler = Assembler::new(last, context.config.limits.step_keys, context.random());
     loop {
         let WatchResponse { mut events, fragment, .. } = watch.next(context).await?;
@@ -118,9 +54,6 @@ pub(super) async fn catch_up(
                 });
             }
             overlap.take_if(|_| is_last);
-        }
-        if member.drops_compacted_deletes() {
-            check_not_compacted(endpoint, &new).await?;
         }
         assembler.push(new, fragment)?;
         while let Some(step) = assembler.next_step() {
@@ -158,9 +91,9 @@ impl<'a> LiveWatch<'a> {
         LiveWatch { context, max_backlog, buffer, has_events, has_room }
     }
 
-    pub(super) async fn open<'m>(&self, member: &Member<'m>) -> Result<Watch<'m>, Problem> {
-        let watch = Watch::open(member, 0, IDLE_TIMEOUT).await?;
-        *self.buffer.lock() = Buffer::new(self.context, watch.created_at);
+    pub(super) async fn open<'m>(&self, member: &Member<'m>) -> Result<Tail<'m>, Problem> {
+        let watch = Tail::open(Source::new(member)).await?;
+        *self.buffer.lock() = Buffer::new(self.context, watch.revision());
         Ok(watch)
     }
 
@@ -183,9 +116,9 @@ impl<'a> LiveWatch<'a> {
     }
 
     /// Fills the buffer until the watch ends.
-    pub(super) async fn receive(&self, mut watch: Watch<'_>, drops_deletes: bool) {
+    pub(super) async fn receive(&self, mut watch: Tail<'_>) {
         let end = loop {
-            if let Err(end) = self.receive_next(&mut watch, drops_deletes).await {
+            if let Err(end) = self.receive_next(&mut watch).await {
                 break end;
             }
         };
@@ -193,16 +126,9 @@ impl<'a> LiveWatch<'a> {
         self.has_events.notify();
     }
 
-    async fn receive_next(
-        &self,
-        watch: &mut Watch<'_>,
-        drops_deletes: bool,
-    ) -> Result<(), Problem> {
+    async fn receive_next(&self, watch: &mut Tail<'_>) -> Result<(), Problem> {
         let WatchResponse { header, events, fragment, .. } = watch.next(self.context).await?;
         let current = header.unwrap_or_default().revision;
-        if drops_deletes && events.first().is_some_and(|first| revision_of(first) < current) {
-            check_not_compacted(watch.endpoint, &events).await?;
-        }
         let (clock, is_full) =
             (&self.context.clock, || self.buffer.lock().assembler.buffered_bytes() >= BUFFER_BYTES);
         let received = {

@@ -1,6 +1,5 @@
 //! Proves that the standby is exact, by comparing the primary's own hash with its hash.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use super::client::{Endpoint, path};
@@ -51,12 +50,11 @@ pub(super) enum Comparison {
     Inconclusive,
 }
 
-/// Compares after each seed, and then once per `--compare-interval`.
-pub(super) async fn run(
-    context: &Context,
-    term: u64,
-    endpoint: Endpoint<'_>,
-) -> Result<Infallible, Problem> {
+/// Compares after each seed, and then once per `--compare-interval`, until the hashes differ.
+///
+/// A comparison outlives the session: etcd stalls writes while it hashes, which can end a session,
+/// and the next one must not make it start over.
+pub(super) async fn run(context: &Context, term: u64) -> StandbyStop {
     let (mut backoff, mut mismatches) = (Backoff::default(), 0);
     loop {
         let (interval, now) =
@@ -64,14 +62,14 @@ pub(super) async fn run(
         let age = |it: StandbyVerification| Duration::from_millis(now.abs_diff(it.unix_millis));
         let is_due =
             context.record().verified.is_none_or(|it| !interval.is_zero() && age(it) >= interval);
-        if is_due && backoff.is_due(context.clock.now()) {
-            match verify(context, term, endpoint).await {
+        let followed = context.progress.lock().verified;
+        if let Some(index) = followed.filter(|_| is_due && backoff.is_due(context.clock.now())) {
+            match verify(context, term, context.client.at(index)).await {
                 Ok(Comparison::Equal { .. }) => (backoff, mismatches) = (Backoff::default(), 0),
                 Ok(Comparison::Different { revision })
                     if mismatches + 1 >= MISMATCHES_BEFORE_STOP =>
                 {
-                    let detail = format!("at revision {revision}");
-                    return Err(Problem::Diverged(StandbyStop::new(Cause::OtherHash, detail)));
+                    return StandbyStop::new(Cause::OtherHash, format!("at revision {revision}"));
                 }
                 compared => {
                     mismatches += u32::from(matches!(compared, Ok(Comparison::Different { .. })));
@@ -81,7 +79,7 @@ pub(super) async fn run(
                 }
             }
         }
-        context.runtime.sleep(POLL_INTERVAL).await;
+        context.runtime.sleep(POLL_INTERVAL / 4).await;
     }
 }
 

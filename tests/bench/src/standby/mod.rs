@@ -103,7 +103,9 @@ impl Link {
 fn start_standby(programs: &Programs, primary: SocketAddr) -> Result<Cluster> {
     let flags = vec![format!("--standby-of=http://{primary}")];
     let setup = Setup { cores: Cores::All, quota: QUOTA_BYTES, tls: false, flags };
-    let standby = Cluster::start_with(programs, System::Coracle, 1, setup)?;
+    // A new directory, so that the log has no lines of an earlier standby.
+    let programs = programs.with_subdir(&format!("standby-of-{}", primary.port()));
+    let standby = Cluster::start_with(&programs, System::Coracle, 1, setup)?;
     eventually("a verification", || Ok(standby.log(0).contains("hash equals the primary's")))?;
     Ok(standby)
 }

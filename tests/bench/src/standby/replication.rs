@@ -49,6 +49,7 @@ pub(super) fn throughput(programs: &Programs) -> Result<String> {
                 // It runs at the destination, where its writes are fastest.
                 let mut command = programs.ctl_command(System::Etcd);
                 command.arg(format!("--endpoints={}", source.address)).stdout(Stdio::null());
+                command.stderr(Stdio::null());
                 command.arg("make-mirror").arg(address(&copy).to_string());
                 mirror = Some(ChildGuard(command.spawn()?));
             }
@@ -58,6 +59,8 @@ pub(super) fn throughput(programs: &Programs) -> Result<String> {
                 None => time(wait_for_revision(address(&copy), local_revision(address(&etcd))?)?),
                 Some(_) => String::new(),
             };
+            let snapshots = copy.log(0).matches("copied a snapshot").count();
+            ensure!(snapshots <= 1, "the standby fell behind, and copied {snapshots} snapshots");
             let name = if is_standby { "a standby" } else { "`make-mirror`" };
             let [written, copied] = [written.per_second(), copied].map(two_digits);
             text += &format!("| {name}{suffix} | {written} | {copied} | {caught_up} |\n");

@@ -107,6 +107,11 @@ async fn update_pod(connection: &Connection, objects: &mut Generator) -> Result<
     Ok(())
 }
 
+async fn run_updates(endpoint: SocketAddr) -> Result<()> {
+    let (writer, mut objects) = (Connection::open(endpoint).await?, Generator::new());
+    repeat(UPDATE_INTERVAL, async || update_pod(&writer, &mut objects).await).await
+}
+
 async fn run_api_servers(endpoint: SocketAddr) -> Result<()> {
     let (is_done, mut watches) = (AtomicBool::new(false), Vec::new());
     for _ in 0..API_SERVERS {
@@ -118,10 +123,9 @@ async fn run_api_servers(endpoint: SocketAddr) -> Result<()> {
             watches.push(Watch::open(&connection, create).await?.drain(&is_done));
         }
     }
-    let (writer, lister) = (Connection::open(endpoint).await?, Connection::open(endpoint).await?);
-    let mut objects = Generator::new();
+    let lister = Connection::open(endpoint).await?;
     let updates = async {
-        repeat(UPDATE_INTERVAL, async || update_pod(&writer, &mut objects).await).await?;
+        run_updates(endpoint).await?;
         is_done.store(true, Ordering::Relaxed);
         Ok(())
     };
@@ -132,6 +136,12 @@ async fn run_api_servers(endpoint: SocketAddr) -> Result<()> {
 /// The CPU time of both clusters under the same updates, lists and watches.
 pub(super) fn kubernetes(programs: &Programs) -> Result<String> {
     let mut text = table_head(&["API servers use", "etcd's CPU time", "the standby's"]);
+    let etcd = start_etcd_with_objects(programs)?;
+    let before = process::cpu(&etcd.process_ids())?;
+    block_on(run_updates(address(&etcd)))?;
+    let used = time(process::cpu(&etcd.process_ids())? - before);
+    text += &format!("| etcd, without lists and watches | {used} | |\n");
+    drop(etcd);
     for has_standby in [false, true] {
         let etcd = start_etcd_with_objects(programs)?;
         let standby = has_standby.then(|| start_standby(programs, address(&etcd))).transpose()?;

@@ -39,6 +39,8 @@ pub(super) fn pause(programs: &Programs) -> Result<String> {
         let began = Instant::now();
         let standby = start_standby(programs, address(&etcd))?;
         let (seeded, endpoint) = (began.elapsed(), address(&standby));
+        // Both sites share one disk here, so etcd would wait for the copy to be written back.
+        rustix::fs::sync();
         let ctl = |line: &str, endpoint: SocketAddr| {
             let mut command = programs.ctl_command(System::Coracle);
             commands::run(command.arg(format!("--endpoints={endpoint}")).args(line.split(' ')))
