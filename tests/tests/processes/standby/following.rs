@@ -224,6 +224,21 @@ mod long {
 
     #[test]
     #[ignore = "needs --long and etcd"]
+    fn a_standby_follows_a_burst_that_makes_etcd_treat_its_watch_as_lagging() -> Result<()> {
+        let [primary, standby] = start_pair(ServerKind::Etcd)?;
+        crate::block_on(async {
+            let kv = Member::connect(primary.endpoint(0)).await?.kv;
+            let put = async |number: u32| {
+                let key = format!("key/{number}").into();
+                kv.clone().put(PutRequest { key, ..<_>::default() }).await.map(drop)
+            };
+            Ok(stream::iter(0..100_000).map(put).buffer_unordered(500).try_collect().await?)
+        });
+        standby::wait_until_equal(&primary, &standby)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
     fn a_revision_that_exceeds_the_bound_of_a_watch_comes_from_a_snapshot() -> Result<()> {
         let [primary, standby] = start_pair(ServerKind::Etcd)?;
         crate::block_on(async {
