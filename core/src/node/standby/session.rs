@@ -10,6 +10,7 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -90,6 +91,9 @@ fn max_backlog(context: &Context, member: &Member<'_>) -> i64 {
     if member.coracle.is_some() {
         return i64::MAX;
     }
+    if member.status.db_size_in_use <= MAX_BACKLOG_BYTES {
+        return MAX_BACKLOG_REVISIONS;
+    }
     let store = &context.state.store;
     let changes = member.revision() - store.compact_revision() + store.key_count() as i64;
     let change_bytes = member.status.db_size_in_use / changes.max(1);
@@ -119,7 +123,8 @@ async fn catch_up(
         context.propose(term, Step::Publish(skip)).await?;
     }
     let revision = context.revision();
-    let is_far_behind = compaction > revision || live.start() - revision > live.max_backlog;
+    let is_far_behind =
+        compaction > revision || live.start() - revision > max_backlog(context, member);
     if is_far_behind || context.progress.lock().needs_snapshot {
         seeding::run(context, term, member).await?;
         context.progress.lock().needs_snapshot = false;
@@ -145,6 +150,7 @@ async fn poll(
         member.refresh().await?;
         member.check(context, &known).await?;
         context.record_sighting(member.revision(), began);
+        live.max_backlog.store(max_backlog(context, &member), Ordering::Relaxed);
         if member.revision() <= context.revision() {
             live.expect_events();
         } else if live.silence() > STALL_TIMEOUT {

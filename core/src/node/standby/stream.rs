@@ -1,6 +1,7 @@
 //! Copies revisions from watches of all keys.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use super::context::{Context, Problem};
@@ -69,7 +70,7 @@ pub(super) async fn catch_up(
 pub(super) struct LiveWatch<'a> {
     context: &'a Context,
     /// The watch is closed if it lags by more revisions.
-    pub max_backlog: i64,
+    pub max_backlog: AtomicI64,
     buffer: Mutex<Buffer>,
     has_events: Notify,
     has_room: Notify,
@@ -88,7 +89,7 @@ impl<'a> LiveWatch<'a> {
     pub(super) fn new(context: &'a Context, max_backlog: i64) -> LiveWatch<'a> {
         let buffer = Mutex::new(Buffer::new(context, 0));
         let (has_events, has_room) = Default::default();
-        LiveWatch { context, max_backlog, buffer, has_events, has_room }
+        LiveWatch { context, max_backlog: max_backlog.into(), buffer, has_events, has_room }
     }
 
     pub(super) async fn open<'m>(&self, member: &Member<'m>) -> Result<Tail<'m>, Problem> {
@@ -143,10 +144,9 @@ impl<'a> LiveWatch<'a> {
             self.has_room.notified().await;
         }
         // A large revision is read to its end, because the next session would have to start over.
-        let is_cheap = fragment || self.max_backlog == i64::MAX;
-        match is_cheap
-            || (current - received <= self.max_backlog && clock.since(began) < MAX_BLOCKED)
-        {
+        let max_backlog = self.max_backlog.load(Ordering::Relaxed);
+        let is_cheap = fragment || max_backlog == i64::MAX;
+        match is_cheap || (current - received <= max_backlog && clock.since(began) < MAX_BLOCKED) {
             true => Ok(()),
             false => Err(Problem::Restart("the watch lags so far that it would slow the primary")),
         }
