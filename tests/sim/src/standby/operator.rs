@@ -270,6 +270,8 @@ impl<'a> Operator<'a> {
         self.clients.distrust(site, &mut self.machines);
         self.clients.traffic[site] = Traffic::None;
         self.stop_site(site);
+        // Messages of the former members must not outlive their connections.
+        self.pass(1_000)?;
         self.machines.note(format_args!("ACTION build a standby in the {site:?}"));
         self.machines.sites[site].etcd_version = None;
         for machine in &mut self.machines.sites[site].machines {
