@@ -77,12 +77,11 @@ fn a_standby_run_is_deterministic() {
     assert!(outcome == plan.run());
 }
 
-/// With seed 23, refreshes of passwords starved the copy of users. With seed 25, the fence of an
-/// aborted switchover kept the former primary from rejoining. With seed 36, such a fence was never
-/// lifted from a former standby.
+/// With seed 23, refreshes of passwords starved the copy of users. With seed 40, a replaced primary
+/// answered a transaction. The deliberate bugs cover the other faults that these runs have found.
 #[test]
 fn standby_runs_that_once_failed_pass() {
-    for seed in [23, 25, 36] {
+    for seed in [23, 40] {
         assert_eq!(StandbyPlan::draw(seed, None).run().violation, None, "seed {seed}");
     }
 }

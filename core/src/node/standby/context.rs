@@ -86,6 +86,8 @@ pub(super) struct Progress {
     /// When the permissions were last found to be the primary's.
     pub checked_at: Option<Duration>,
     pub problem: String,
+    /// Rises while there is a problem, during which the primary may be replaced.
+    pub interruptions: u64,
     /// Whether the primary has a fence that this standby is not raising now. Another cluster may
     /// have taken over, so its reads may be stale.
     pub has_foreign_fence: bool,
@@ -95,6 +97,13 @@ pub(super) struct Progress {
     pub failed_seeds: u32,
     /// Whether the former primary answered a client's read when it was last probed.
     pub answers_reads: bool,
+}
+
+impl Progress {
+    pub(super) fn replace_problem(&mut self, problem: String) -> String {
+        self.interruptions += u64::from(!problem.is_empty());
+        std::mem::replace(&mut self.problem, problem)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -272,7 +281,7 @@ impl Context {
 
     /// Records `problem` for the status, and logs it unless it is the last one.
     pub(super) fn report(&self, problem: String) {
-        let former = std::mem::replace(&mut self.progress.lock().problem, problem.clone());
+        let former = self.progress.lock().replace_problem(problem.clone());
         if former != problem && !problem.is_empty() {
             crate::log!(warn, problem, "the standby cannot follow its primary");
         }

@@ -152,7 +152,7 @@ async fn copy_progress(context: &Context, asked_at: Duration, response: StandbyP
     progress.caught_up_at = missing_since;
     progress.answers_reads = status.promotion.is_some_and(|it| it.answers_reads);
     (progress.version, progress.upstream) = (status.primary_version, status.upstream);
-    progress.problem = status.problem;
+    progress.replace_problem(status.problem);
 }
 
 /// Executes an operator's command, and returns when this member has applied its result.

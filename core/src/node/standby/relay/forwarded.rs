@@ -127,14 +127,10 @@ pub(super) fn is_renewed(response: Bytes) -> bool {
 /// replaced primary responds before the leader has noticed the change.
 pub(super) fn check_header(context: &Context, least: i64, response: Bytes) -> Result<i64, Error> {
     let header = decode_response::<AnyResponse>(response)?.header.unwrap_or_default();
-    match is_from_primary(context, least, header) {
+    match header.cluster_id == context.record().primary_cluster_id && header.revision >= least {
         true => Ok(header.revision),
         false => Err(unavailable("the cluster at the primary's address has another history")),
     }
-}
-
-pub(super) fn is_from_primary(context: &Context, least: i64, header: pb::ResponseHeader) -> bool {
-    header.cluster_id == context.record().primary_cluster_id && header.revision >= least
 }
 
 /// Decodes the `response` to `request`, which was sent when the standby was at revision `before`.

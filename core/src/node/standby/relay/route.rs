@@ -1,9 +1,9 @@
 //! Chooses the member of the primary to which this member sends its clients' requests.
 
-use super::forwarded::is_from_primary;
 use crate::error::Code;
 use crate::node::standby::client::{Endpoint, Failure};
-use crate::node::standby::context::Context;
+use crate::node::standby::context::{Context, Problem};
+use crate::node::standby::probe::Member;
 use crate::platform::CallError;
 use crate::sync::Mutex;
 
@@ -14,35 +14,42 @@ pub(super) struct Route(Mutex<Choice>);
 #[derive(Default)]
 struct Choice {
     followed: usize,
+    interruptions: u64,
     index: usize,
-    /// Whether the endpoint has responded as a member of the primary since its last failure.
+    /// Whether the endpoint has shown the primary's history since any call to it last failed.
     is_checked: bool,
 }
 
 impl Route {
     /// The endpoint to use. Another cluster at its address gets no request.
     pub(super) async fn endpoint<'a>(&self, context: &'a Context) -> Result<Endpoint<'a>, Failure> {
-        let followed = context.progress.lock().endpoint.unwrap_or(0);
+        let (followed, interruptions) = {
+            let progress = context.progress.lock();
+            (progress.endpoint.unwrap_or(0), progress.interruptions)
+        };
         let endpoint = {
             let mut choice = self.0.lock();
             if choice.followed != followed {
-                *choice = Choice { followed, index: followed, is_checked: false };
+                (choice.followed, choice.index, choice.is_checked) = (followed, followed, false);
             }
+            choice.is_checked &= choice.interruptions == interruptions;
+            choice.interruptions = interruptions;
             let endpoint = context.client.at(choice.index);
             if choice.is_checked {
                 return Ok(endpoint);
             }
             endpoint
         };
-        let (least, url) = (context.revision(), endpoint.url());
-        let text = match endpoint.read_revision(0).await {
-            Ok(header) if is_from_primary(context, least, header) => {
+        let (known, url) = (context.known_history(), endpoint.url());
+        let checked = async { Member::probe(endpoint).await?.check(context, &known).await };
+        let text = match checked.await {
+            Ok(()) => {
                 let mut choice = self.0.lock();
                 choice.is_checked |= choice.index == endpoint.index;
                 return Ok(endpoint);
             }
-            Ok(_) => format!("the cluster at {url} has another history"),
-            Err(failure) => failure.to_string(),
+            Err(Problem::Diverged(_)) => format!("the cluster at {url} has another history"),
+            Err(problem) => problem.to_string(),
         };
         self.leave(context, endpoint);
         Err(Failure { endpoint: url.to_owned(), cause: CallError::Unsent(text) })
