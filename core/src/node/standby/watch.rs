@@ -97,8 +97,12 @@ impl<'a> Watch<'a> {
             yield_now().await;
         }
         let invalid = |error| Problem::Retry(format!("the primary's watch is invalid: {error}"));
-        let response = self.fragments.next().map_err(invalid)?;
+        let mut response = self.fragments.next().map_err(invalid)?;
         self.source.endpoint.check_not_canceled(&response)?;
+        if self.overlap.is_none() {
+            // etcd 3.7 reads the revision of its confirmation after the watch has begun.
+            response.events.retain(|event| revision_of(event) > self.created_at);
+        }
         if !self.is_checked {
             self.check_not_compacted(&response).await?;
         }

@@ -234,6 +234,7 @@ mod long {
             };
             Ok(stream::iter(0..100_000).map(put).buffer_unordered(500).try_collect().await?)
         });
+        ensure!(!standby.logs().contains("watch went from"), "{}", standby.log_tails());
         standby::wait_until_equal(&primary, &standby)
     }
 
